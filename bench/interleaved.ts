@@ -4,7 +4,7 @@ import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load } from './c
 import { figureCells, whole } from './report/format.ts';
 import { type LoadMedian, loadMedian } from './report/median.ts';
 import { columnTable } from './report/table.ts';
-import { type ResultKind, type Session, type SystemName, say, systemNames, tell } from './session.ts';
+import { notify, type ResultKind, type Session, type SystemName, say, systemNames } from './session.ts';
 import type { Cluster } from './targets/cluster.ts';
 
 export interface LoadRow {
@@ -45,7 +45,7 @@ export async function interleaved(
     for (const { row, cluster, rounds } of runs) {
       const figures = await load(cluster, nextSpec(row), options);
       rounds.push(figures);
-      tell(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${whole(figures.perSecond)}/s`);
+      notify(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${whole(figures.perSecond)}/s`);
     }
   }
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
@@ -110,7 +110,7 @@ export async function fillOnce(cluster: Cluster, spec: LoadSpec): Promise<void> 
   const before = filled.get(cluster) ?? new Map<number, number>();
   filled.set(cluster, before);
   if ((before.get(valueBytes) ?? 0) >= keys) return;
-  if (keys >= 100_000) tell(`writing ${keys.toLocaleString('en')} keys of ${valueBytes} bytes`);
+  if (keys >= 100_000) notify(`writing ${keys.toLocaleString('en')} keys of ${valueBytes} bytes`);
   const family = target.startsWith('kindred') ? 'kindred' : target.startsWith('etcd') ? 'etcd' : target;
   await fill(cluster, { target: family, keys, valueBytes, ...(bucket !== undefined && { bucket }) });
   before.set(valueBytes, keys);

@@ -112,8 +112,8 @@ export class Session {
   /** Runs load until V8 has compiled the hot code, unless `--quick` is set. Returns the same cluster. */
   async warm(cluster: Cluster, bucket?: string): Promise<Cluster> {
     if (this.#quick) return cluster;
-    tell("warming up until Kindred's CPU time per operation stops falling");
-    await warmUp(cluster, ({ cpuMicros = Number.NaN }) => tell(`  ${cpuMicros.toFixed(0)} us`), bucket);
+    notify("warming up until Kindred's CPU time per operation stops falling");
+    await warmUp(cluster, ({ cpuMicros = Number.NaN }) => notify(`  ${cpuMicros.toFixed(0)} us`), bucket);
     return cluster;
   }
 
@@ -300,6 +300,6 @@ export function say(line: string): void {
 }
 
 /** Prints progress to stderr, so that the tables can be piped. */
-export function tell(line: string): void {
+export function notify(line: string): void {
   process.stderr.write(`${line}\n`);
 }

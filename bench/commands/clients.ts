@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { percent, whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 
 export const clientNames = ['typescript', 'python', 'python-asyncio', 'go', 'java', 'rust'] as const;
 export type ClientName = (typeof clientNames)[number];
@@ -52,10 +52,10 @@ export async function runClients(session: Session, options: ClientsOptions): Pro
       try {
         const figures = await measured(name, endpoints, options.seconds);
         rounds.set(name, [...(rounds.get(name) ?? []), figures]);
-        tell(`round ${round} of ${options.rounds}: ${name}: ${JSON.stringify(figures)}`);
+        notify(`round ${round} of ${options.rounds}: ${name}: ${JSON.stringify(figures)}`);
       } catch (error) {
         failed.add(name);
-        tell(`${name}: ${(error as Error).message}`);
+        notify(`${name}: ${(error as Error).message}`);
       }
     }
   }

@@ -13,7 +13,7 @@ import { whole } from '../report/format.ts';
 import { mediansOf } from '../report/median.ts';
 import { allRows, quorumPutThroughOneName, type Row } from '../report/rows.ts';
 import { costText, type RowResult, tableText } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 
@@ -50,7 +50,7 @@ export async function runCompare(session: Session, options: CompareOptions): Pro
         const measurement = await run(row, cluster, options);
         rounds.get(row)?.push(measurement);
         const figure = whole(measurement.perSecond);
-        tell(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${figure}/s`);
+        notify(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${figure}/s`);
       }
     }
     const results = [...rounds].map(

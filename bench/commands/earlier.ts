@@ -6,7 +6,7 @@ import { checkoutOfRelease } from '../../tools/releases.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 import { hotKeyLoad } from './hot-key.ts';
@@ -51,7 +51,7 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
   const rows: (PairRatios & { readonly name: string; readonly commit: string })[] = [];
   let failures = 0;
   for (const [name, spec] of Object.entries(loads)) {
-    tell(name);
+    notify(name);
     const [own = [], ...others] = await inTurn(clusters, spec, options);
     // The earlier commit's failures also count, because they make it look more expensive.
     for (const round of [own, ...others].flat()) failures += round.failures;

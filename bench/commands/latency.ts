@@ -9,7 +9,7 @@ import { fillOnce } from '../interleaved.ts';
 import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
 import { figureCells, whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, type SystemName, say, tell } from '../session.ts';
+import { notify, type Session, type SystemName, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { type LoadFigures, type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 
@@ -139,7 +139,7 @@ export async function peakOf(cluster: Cluster, series: Series, times: LoadTimes)
   const { perSecond } = await load(cluster, spec, { ...times, warmUpMs: times.warmUpMs + times.windowMs });
   if (perSecond === 0)
     throw new Error(`${system} ${name}: peak throughput is 0 because the machine is too busy`);
-  tell(`${system} ${name}: peak ${whole(perSecond)}/s`);
+  notify(`${system} ${name}: peak ${whole(perSecond)}/s`);
   return perSecond;
 }
 
@@ -150,7 +150,7 @@ async function curve(cluster: Cluster, series: Series, options: LatencyOptions):
   for (const share of options.shares) {
     const figures = await atRate(cluster, series, peakPerSecond * share, options);
     points.push(pointOf(share, peakPerSecond * share, figures));
-    tell(`${system} ${name}: ${Math.round(share * 100)} % of peak: p99 ${figures.p99Ms.toFixed(2)} ms`);
+    notify(`${system} ${name}: ${Math.round(share * 100)} % of peak: p99 ${figures.p99Ms.toFixed(2)} ms`);
   }
   return { system, name, peakPerSecond, points };
 }

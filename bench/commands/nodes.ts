@@ -10,7 +10,7 @@ import { epochMs } from '../measurement.ts';
 import { cpuPerSecond } from '../profiling/cpu-time.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 import { type LoadSpec, load, plainLoad } from './load.ts';
 
@@ -93,7 +93,7 @@ async function measured(session: Session, nodes: number, options: NodesOptions):
     }
   }
   await session.stop(name);
-  tell(`${nodes} nodes: put ${median(puts).toFixed(0)} us, get ${median(gets).toFixed(0)} us`);
+  notify(`${nodes} nodes: put ${median(puts).toFixed(0)} us, get ${median(gets).toFixed(0)} us`);
   return {
     nodes,
     idleMsPerSecond: median(idle) / 1000 / nodes,

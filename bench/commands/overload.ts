@@ -11,7 +11,7 @@ import type { LoadSecond } from '../load/load-job.ts';
 import { epochMs } from '../measurement.ts';
 import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { type LoadSpec, type LoadTimes, load, plainLoad, residentBytes } from './load.ts';
 
@@ -61,7 +61,7 @@ const recoverySecondsMax = 15;
 const recoveredShare = 0.95;
 const recoveredP99Times = 2;
 const recoveredP99MsMin = 10;
-const lookMs = 250;
+const pollMs = 250;
 
 /** Always returns exit code 0. The table shows the outcome. */
 export async function runOverload(session: Session, options: OverloadOptions): Promise<number> {
@@ -149,7 +149,7 @@ async function overloaded(
   const half = { kind: 'open', perSecond: peak.perSecond / 2, whenFull: 'wait' } as const;
   const before = await load(cluster, { ...spec, arrivals: half }, { warmUpMs: 1_000, windowMs: 4_000 });
   const offeredPerSecond = peak.perSecond * options.times;
-  tell(`${name}: peak ${Math.round(peak.perSecond)}/s; offering ${Math.round(offeredPerSecond)}/s`);
+  notify(`${name}: peak ${Math.round(peak.perSecond)}/s; offering ${Math.round(offeredPerSecond)}/s`);
 
   const job = { ...spec, kind: 'load', endpoints: cluster.endpoints } as const;
   const [flood, probe] = await Promise.all([
@@ -189,7 +189,7 @@ async function mostResident(cluster: Cluster, untilMs: number): Promise<number> 
   let most = 0;
   while (epochMs() < untilMs) {
     most = Math.max(most, ...residentBytes(cluster));
-    await sleep(Math.min(lookMs, Math.max(1, untilMs - epochMs())));
+    await sleep(Math.min(pollMs, Math.max(1, untilMs - epochMs())));
   }
   return most;
 }
@@ -224,7 +224,7 @@ async function measureStalledReader(cluster: Cluster): Promise<SlowReaderResult>
   const untilMs = performance.now() + slowSeconds * 1000;
   while (performance.now() < untilMs) {
     residentBytesMax = Math.max(residentBytesMax, lookAt());
-    await sleep(lookMs);
+    await sleep(pollMs);
   }
   worker.close();
   return { requests, askedBytes: requests * slowValueBytes, residentBytesBefore, residentBytesMax };

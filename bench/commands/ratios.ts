@@ -9,7 +9,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
 
@@ -64,7 +64,7 @@ export async function runRatios(session: Session, options: RatiosOptions): Promi
   let fallen = committed === undefined ? [] : fallenRatios(medianRatios(rounds), committed);
   if (fallen.length > 0) {
     // Measure again, so that a few seconds of unrelated load don't fail the check.
-    tell(`measuring again because of ${fallen.join(', ')}`);
+    notify(`measuring again because of ${fallen.join(', ')}`);
     await addRounds(session, options, { rounds, prime: false, untilMs });
     fallen = committed === undefined ? [] : fallenRatios(medianRatios(rounds), committed);
   }
@@ -126,7 +126,7 @@ async function addRounds(
     if (performance.now() > into.untilMs) return;
     const ratios = await oneRound(kindred, bare, options);
     if (ratios !== undefined) into.rounds.push(ratios);
-    tell(
+    notify(
       `round ${round} of ${options.rounds}${ratios === undefined ? ': discarded because nodes rejected calls' : ''}`,
     );
   }

@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { whole } from '../report/format.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 import type { Memory } from '../targets/server-process.ts';
@@ -115,7 +115,7 @@ async function measured(session: Session, reuse: string | undefined, keys: numbe
     const filling = performance.now();
     await fill(await start(), { target: 'kindred', keys, valueBytes: plainLoad.valueBytes });
     fillSeconds = (performance.now() - filling) / 1000;
-    tell(`${keys.toLocaleString('en')} keys written in ${fillSeconds.toFixed(0)} s`);
+    notify(`${keys.toLocaleString('en')} keys written in ${fillSeconds.toFixed(0)} s`);
     await session.stop(name);
   }
   const opening = performance.now();
@@ -140,7 +140,7 @@ async function measured(session: Session, reuse: string | undefined, keys: numbe
     const now = memory();
     ownBytes = Math.max(ownBytes, now.ownBytes);
     mappedBytes = Math.max(mappedBytes, now.mappedBytes);
-    tell(`${keys.toLocaleString('en')} keys, ${load_}: ${Math.round(figures.perSecond)}/s`);
+    notify(`${keys.toLocaleString('en')} keys, ${load_}: ${Math.round(figures.perSecond)}/s`);
   }
   await session.stop(name);
   return {

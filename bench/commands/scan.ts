@@ -17,7 +17,7 @@ import { fillOnce } from '../interleaved.ts';
 import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { type LoadSpec, type LoadTimes, load, plainLoad } from './load.ts';
 
@@ -109,7 +109,7 @@ async function measureScans(
       const started = performance.now();
       const keys = await scanAll(client, request(content, level));
       const seconds = (performance.now() - started) / 1000;
-      tell(`${name}: ${whole(keys / seconds)} keys/s`);
+      notify(`${name}: ${whole(keys / seconds)} keys/s`);
       if (round === 0) continue;
       measured[index]?.perSecond.push(keys / seconds);
       measured[index]?.cpu.push((cpuMicros(cluster) - cpu) / keys);

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { conclude, type InterleavedOptions, type LoadRowResult } from '../interleaved.ts';
 import { compactions, loadBusyNodes } from '../profiling/busy-nodes.ts';
 import { loadMedian } from '../report/median.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import {
   busyShare,
@@ -47,7 +47,7 @@ export async function runSteady(session: Session, options: InterleavedOptions): 
   const rows: LoadRowResult[] = [];
   const verdicts: string[] = [];
   for (const { spec, kindred: own, etcd: other } of quiet) {
-    tell(`${own.name}, busy`);
+    notify(`${own.name}, busy`);
     const before = await compactions(directory);
     const median = loadMedian([await loadBusyNodes(kindred, spec, busyTimes)]);
     const made = (await compactions(directory)) - before;
@@ -72,7 +72,7 @@ async function measureQuiet(
   const ofKindred: LoadFigures[] = [];
   const ofEtcd: LoadFigures[] = [];
   for (let round = 1; round <= options.rounds; round++) {
-    tell(`round ${round} of ${options.rounds}: ${own.name}`);
+    notify(`round ${round} of ${options.rounds}: ${own.name}`);
     ofEtcd.push(await load(etcd, specAtRate(other, peak * busyShare), options));
     ofKindred.push(await load(kindred, spec, options));
   }

@@ -12,7 +12,7 @@ import { fillOnce } from '../interleaved.ts';
 import { kindredPut } from '../load/requests.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
-import { type Session, say, tell } from '../session.ts';
+import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 import { type LoadSpec, load, plainLoad, residentBytes } from './load.ts';
@@ -96,7 +96,7 @@ async function costs(
       const { cpuMicros = Number.NaN } = await load(cluster, puts, times);
       watch?.end();
       seen.get(name)?.push(cpuMicros);
-      tell(`${name}: ${cpuMicros.toFixed(0)} us`);
+      notify(`${name}: ${cpuMicros.toFixed(0)} us`);
     }
   return Object.fromEntries([...seen].map(([name, all]) => [name, median(all)]));
 }
@@ -118,10 +118,10 @@ async function delays(cluster: Cluster, times: InterleavedOptions): Promise<read
   const client = clientOf(cluster, 1);
   const delaysMs: number[] = [];
   for (let probe = 0; probe < probes; probe++) {
-    const told = new Promise<number>((resolve) => heard.set(String(probe), resolve));
+    const reported = new Promise<number>((resolve) => heard.set(String(probe), resolve));
     await putProbe(client, Buffer.from(String(probe)));
     const acknowledgedMs = performance.now();
-    delaysMs.push(Math.max(0, (await told) - acknowledgedMs));
+    delaysMs.push(Math.max(0, (await reported) - acknowledgedMs));
     await sleep(probePauseMs);
   }
   await background;

@@ -10,9 +10,9 @@ import { prepareUnary, type UnaryJob } from './unary-client.ts';
 
 async function work(job: LoadJob | UnaryJob): Promise<void> {
   const run = job.kind === 'load' ? await prepareLoad(job) : prepareUnary(job);
-  const told = new Promise<{ readonly window: Window }>((resolve) => process.once('message', resolve));
+  const reported = new Promise<{ readonly window: Window }>((resolve) => process.once('message', resolve));
   process.send?.('ready');
-  process.send?.(await run((await told).window));
+  process.send?.(await run((await reported).window));
 }
 
 process.once('disconnect', () => process.exit());

@@ -49,7 +49,7 @@ process.once('exit', () => {
 /** Runs one immediate per event-loop iteration. The immediate is unreferenced, so the loop can still block. */
 function watchTurns(): void {
   const noCoreMs = coreWaits();
-  const look = (): { atMs: number; idleMs: number; noCoreMs: number; cpuMs: number } => {
+  const poll = (): { atMs: number; idleMs: number; noCoreMs: number; cpuMs: number } => {
     const { user, system } = process.threadCpuUsage();
     return {
       atMs: epochMs(),
@@ -58,9 +58,9 @@ function watchTurns(): void {
       cpuMs: (user + system) / 1000,
     };
   };
-  let before = look();
+  let before = poll();
   const turn = (): void => {
-    const now = look();
+    const now = poll();
     const idleMs = now.idleMs - before.idleMs;
     if (now.atMs - before.atMs - idleMs >= shortestMs) {
       turns.push({
@@ -126,12 +126,12 @@ function watchCalls(): void {
   PeerLink.prototype.call = function (body, timeoutMs, callback, ...rest) {
     const fromMs = epochMs();
     const name = this.peer?.nodeId ?? '';
-    const told: typeof callback = (outcome) => {
+    const reported: typeof callback = (outcome) => {
       const untilMs = epochMs();
       if (untilMs - fromMs >= shortestMs) calls.push({ fromMs, untilMs, name });
       callback(outcome);
     };
-    call.call(this, body, timeoutMs, told, ...rest);
+    call.call(this, body, timeoutMs, reported, ...rest);
   };
 }
 

@@ -64,11 +64,11 @@ class Store {
 
   async #writeAll(): Promise<void> {
     while (this.#queued.length > 0) {
-      const [batch, told] = [this.#queued, this.#waiting];
+      const [batch, reported] = [this.#queued, this.#waiting];
       this.#queued = [];
       this.#waiting = [];
       await this.#level.batch(batch, { sync: true });
-      for (const tell of told) tell();
+      for (const notify of reported) notify();
     }
     this.#busy = false;
   }

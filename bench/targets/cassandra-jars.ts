@@ -52,13 +52,13 @@ export async function prepareCassandra(): Promise<void> {
 
 async function requireJava(): Promise<void> {
   const wanted = `Cassandra requires Java ${javaMajor}: run apt install openjdk-${javaMajor}-jdk-headless, or set JAVA_HOME`;
-  let told: string;
+  let reported: string;
   try {
-    told = (await promisify(execFile)(java(), ['-version'])).stderr;
+    reported = (await promisify(execFile)(java(), ['-version'])).stderr;
   } catch {
     throw new Error(`${java()} could not be started. ${wanted}`);
   }
-  const major = /version "(\d+)/.exec(told)?.[1];
+  const major = /version "(\d+)/.exec(reported)?.[1];
   if (major !== String(javaMajor)) throw new Error(`${java()} is version ${major}. ${wanted}`);
 }
 

@@ -66,7 +66,7 @@ function chosenClients(): readonly Language[] {
   return languages.filter((each) => options.client.length === 0 || options.client.includes(each));
 }
 
-function tell(client: Language, { status, title, ms }: CaseResult): void {
+function notify(client: Language, { status, title, ms }: CaseResult): void {
   if (status === 'passed' && !options.verbose) return;
   say(`${status.padEnd(10)} ${client} ${title} (${ms.toFixed(0)} ms)\n`);
 }
@@ -76,7 +76,7 @@ async function conform(groups: readonly Group[]): Promise<boolean> {
   const results: ClientResult[] = [];
   const leftOut: LeftOut[] = [];
   for (const client of chosenClients()) {
-    const result = await runClient(client, bed, { groups, onCase: tell });
+    const result = await runClient(client, bed, { groups, onCase: notify });
     if ('why' in result) leftOut.push(result);
     else results.push(result);
   }

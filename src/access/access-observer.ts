@@ -22,7 +22,7 @@ export interface AccessObserverDependencies {
   readonly env: Pick<Env, 'clock'>;
   readonly log: Logger;
   readonly metrics: Pick<Metrics, 'accessRejected' | 'identityOperations' | 'identityBytes'>;
-  readonly audit: Pick<AuditLog, 'tell'> | undefined;
+  readonly audit: Pick<AuditLog, 'record'> | undefined;
 }
 
 const warningIntervalMs = 60_000;
@@ -39,7 +39,7 @@ export class AccessObserver {
     const { env, log, metrics, audit } = this.#deps;
     const { identity, permission, problem } = rejected;
     metrics.accessRejected.with(identity, isEnforced ? 'refused' : 'reported').add();
-    if (isEnforced) audit?.tell({ event: 'refused', ...rejected });
+    if (isEnforced) audit?.record({ event: 'refused', ...rejected });
     // The throttle key omits the bucket, so that a caller can't flood the log by trying one bucket after another.
     if (!this.#throttle.allows(`${identity} ${permission.split(':')[0]}`, env.clock.monotonicMs())) return;
     const what = isEnforced ? 'a call was rejected' : 'a call will be rejected once permissions are enforced';

@@ -19,9 +19,9 @@ test('rate-limits rejections and counts the omitted ones', () => {
     permission: 'read:*',
     problem: 'x',
   } as const;
-  for (let count = 0; count < 250; count++) audit.tell(rejected);
+  for (let count = 0; count < 250; count++) audit.record(rejected);
   env.advance(1_000);
-  audit.tell(rejected);
+  audit.record(rejected);
   audit.close();
   const lines = readFileSync(path, 'utf8').trim().split('\n');
   expect(lines).toHaveLength(102);
@@ -37,7 +37,7 @@ test('rate-limits rejected writes, but logs every executed write', () => {
   const audit = new AuditLog({ env: new FakeEnv(), log: silentLogger() }, { path, node: 'n1', writes: true });
   const write = { event: 'write', method: 'Put', identity: 'a', bucket: 'default', key: 'k' } as const;
   for (const code of ['OK', 'PERMISSION_DENIED', 'ABORTED'])
-    for (let count = 0; count < 150; count++) audit.tell({ ...write, code });
+    for (let count = 0; count < 150; count++) audit.record({ ...write, code });
   audit.close();
   const codes = readFileSync(path, 'utf8').match(/"code":"\w+"/g) ?? [];
   expect(codes.filter((code) => code.includes('PERMISSION_DENIED'))).toHaveLength(100);

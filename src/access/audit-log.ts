@@ -81,7 +81,7 @@ export class AuditLog {
     this.#output = new LogOutput({ timers: env.timers, onRecovered }, this.#fd);
   }
 
-  tell(event: AuditEvent): void {
+  record(event: AuditEvent): void {
     const isRejection =
       event.event === 'refused' || (event.event === 'write' && rejectionCodes.has(event.code));
     if (isRejection && !this.#hasRoomForRejection()) return;

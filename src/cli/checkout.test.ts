@@ -28,10 +28,11 @@ test('a checkout without dependencies prints instructions, and npm can prepare i
 
 /** Returns V8's tag for its flags after `kindred --version` has run. */
 async function flagsAfter(...flags: readonly string[]): Promise<string> {
-  const tell = "import v8 from 'node:v8'; process.on('exit', () => console.log(v8.cachedDataVersionTag()));";
+  const notify =
+    "import v8 from 'node:v8'; process.on('exit', () => console.log(v8.cachedDataVersionTag()));";
   const all = [
     ...flags,
-    `--import=data:text/javascript,${encodeURIComponent(tell)}`,
+    `--import=data:text/javascript,${encodeURIComponent(notify)}`,
     join(root, 'bin/kindred.js'),
   ];
   const { stdout } = await promisify(execFile)(process.execPath, [...all, '--version']);

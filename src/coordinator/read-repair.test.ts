@@ -11,9 +11,9 @@ import { nodeId } from '../core/identity.ts';
 
 /** Runs a removal or retry whose replica must catch up first. Returns the options that the replica then received. */
 async function caughtUp(cluster: CoordinatedCluster, intent: Partial<UpdateIntent> = {}) {
-  const told: { hasQuorum: boolean; attempt: unknown }[] = [];
+  const reported: { hasQuorum: boolean; attempt: unknown }[] = [];
   cluster.coordinate = (_key, _intent, { hasAsked, hasQuorum, attempt }) => {
-    if (hasAsked) told.push({ hasQuorum, attempt });
+    if (hasAsked) reported.push({ hasQuorum, attempt });
     const record = cluster.of('a').record;
     return queued(hasAsked ? madeOf(recordOf(9)) : { kind: 'refused', why: 'context-not-reached', record });
   };
@@ -33,7 +33,7 @@ async function caughtUp(cluster: CoordinatedCluster, intent: Partial<UpdateInten
       },
     }),
   );
-  return { ...told[0], tookMs: cluster.env.clock.monotonicMs() - fromMs };
+  return { ...reported[0], tookMs: cluster.env.clock.monotonicMs() - fromMs };
 }
 
 /** Replica `c` hangs, and `b` has data that this node lacks. */

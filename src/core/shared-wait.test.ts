@@ -4,8 +4,8 @@ import { SharedWait } from './shared-wait.ts';
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test('notifies the waiters of a promise in order, including late ones', async () => {
-  const told: unknown[] = [];
-  const waiting = new SharedWait<string>((item, error) => told.push([item, error]));
+  const reported: unknown[] = [];
+  const waiting = new SharedWait<string>((item, error) => reported.push([item, error]));
   const [first, second] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
   waiting.add(first.promise, 'a');
   waiting.add(first.promise, 'b');
@@ -14,7 +14,7 @@ test('notifies the waiters of a promise in order, including late ones', async ()
   expect([...waiting]).toEqual(['a', 'b', 'c', 'd']);
   first.resolve();
   await turn();
-  expect(told.splice(0)).toEqual([
+  expect(reported.splice(0)).toEqual([
     ['a', undefined],
     ['b', undefined],
     ['d', undefined],
@@ -22,7 +22,7 @@ test('notifies the waiters of a promise in order, including late ones', async ()
   waiting.add(first.promise, 'e');
   second.reject('broken');
   await turn();
-  expect(told).toEqual(
+  expect(reported).toEqual(
     expect.arrayContaining([
       ['e', undefined],
       ['c', 'broken'],

@@ -4,8 +4,10 @@ import { Deadlines } from './deadlines.ts';
 
 test('one timer fires each pending deadline on time, and no others', () => {
   const env = new FakeEnv();
-  const told: string[] = [];
-  const deadlines = new Deadlines<string>(env, (item) => told.push(`${item} at ${env.clock.monotonicMs()}`));
+  const reported: string[] = [];
+  const deadlines = new Deadlines<string>(env, (item) =>
+    reported.push(`${item} at ${env.clock.monotonicMs()}`),
+  );
   deadlines.add('late', 300);
   deadlines.add('early', 100);
   deadlines.add('ended', 200);
@@ -13,8 +15,8 @@ test('one timer fires each pending deadline on time, and no others', () => {
   expect(env.timersPending).toBe(1);
   deadlines.delete('ended');
   env.advance(250);
-  expect(told).toEqual(['early at 100']);
+  expect(reported).toEqual(['early at 100']);
   env.advance(250);
-  expect(told).toEqual(['early at 100', 'late at 300', 'with it at 300']);
+  expect(reported).toEqual(['early at 100', 'late at 300', 'with it at 300']);
   expect(env.timersPending).toBe(0);
 });

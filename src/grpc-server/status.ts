@@ -82,18 +82,18 @@ export function itemStatusOfUnread(code: status, message: string, attempt: Attem
 
 /** Returns the status of this attempt alone, ignoring earlier attempts. */
 function ownStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
-  const told = failureStatusOf(failure, attempt);
+  const reported = failureStatusOf(failure, attempt);
   const isWrite = attempt.kind === 'write';
-  const unknown = isWrite && told.outcome === 'unknown';
+  const unknown = isWrite && reported.outcome === 'unknown';
   const detail: ErrorDetail = {
-    reason: told.reason,
+    reason: reported.reason,
     writeOutcome: isWrite
       ? unknown
         ? WireOutcome.WRITE_OUTCOME_UNKNOWN
         : WireOutcome.WRITE_OUTCOME_NOT_APPLIED
       : WireOutcome.WRITE_OUTCOME_UNSPECIFIED,
     safeToRetry: !unknown || attempt.hasRequestId,
-    retryAfter: told.retryAfterMs === undefined ? undefined : durationOfMs(told.retryAfterMs),
+    retryAfter: reported.retryAfterMs === undefined ? undefined : durationOfMs(reported.retryAfterMs),
     required: 'required' in failure ? failure.required : 0,
     alive: 'alive' in failure ? failure.alive : 0,
     answered: 'answered' in failure ? failure.answered : 0,
@@ -108,7 +108,7 @@ function ownStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
         : noBytes,
     field: fieldOf(failure),
   };
-  return { code: told.code, message: told.message, detail };
+  return { code: reported.code, message: reported.message, detail };
 }
 
 const noBytes = new Uint8Array(0);

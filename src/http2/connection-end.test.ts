@@ -75,8 +75,8 @@ test('after a client GOAWAY, open streams finish and the last stream ID never in
   // A protocol error triggers another GOAWAY.
   client.send(frameTypes.ping, 0, 7, Buffer.alloc(8));
   await expect.poll(() => client.goawayCodes.at(-1)).toBe(errorCodes.protocol);
-  const told = lastStreamsTold(client);
-  expect(told).toEqual([...told].sort((a, b) => b - a));
+  const reported = lastStreamsTold(client);
+  expect(reported).toEqual([...reported].sort((a, b) => b - a));
   expect([two.over, server.served.length]).toEqual([errorCodes.protocol, 2]);
 });
 

@@ -92,7 +92,7 @@ class World {
         arrivedMs: () => env.clock.monotonicMs(),
         lastStoreOf: () => undefined,
         identity: { peerAddresses: undefined, savePeerAddresses: async () => {} },
-        judges: new Set(),
+        approvers: new Set(),
         assessment: '',
         layoutDigest: () => 'same',
         facts: () => ({}),

@@ -70,8 +70,8 @@ function handshakeOf(fields: Partial<Hello>): Hello {
 }
 
 test('announces a format only after it is on disk', async () => {
-  agreement.greeted(handshakeOf({ storageFormat: 2 }));
-  agreement.greeted(handshakeOf({ storageFormat: 3 }));
+  agreement.checkHandshake(handshakeOf({ storageFormat: 2 }));
+  agreement.checkHandshake(handshakeOf({ storageFormat: 3 }));
   expect(news.get('n1')).toBe('1 10');
   storing.get(2)?.();
   await expect.poll(() => news.get('n1')).toBe('2 10');
@@ -119,7 +119,7 @@ test('a new store may write any format that another member writes, even while a 
   news.set('n2', '3 20 3');
   agreement.consider();
   expect(agreement.writable).toBe(1);
-  agreement.greeted(handshake);
+  agreement.checkHandshake(handshake);
   agreement.consider();
   expect(agreement.writable).toBe(3);
   storing.get(3)?.();

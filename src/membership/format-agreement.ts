@@ -77,11 +77,11 @@ export class FormatAgreement {
     // refuse to open this data directory.
     identity.onFormatStored((format) => {
       this.#stored = format;
-      this.#tell();
+      this.#notify();
       // Check again, because a new cluster map may have upgraded the store's format.
       consider();
     });
-    this.#tell();
+    this.#notify();
     gossip.onNews((news) => {
       for (const { node, entries } of news)
         if (entries.some(({ key }) => key === formatEntry)) this.#follow(node);
@@ -100,7 +100,7 @@ export class FormatAgreement {
   }
 
   /** Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format. */
-  greeted(peer: Hello): void {
+  checkHandshake(peer: Hello): void {
     const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
   }
@@ -179,13 +179,13 @@ export class FormatAgreement {
   }
 
   #noteWritten(format: number): void {
-    this.#deps.identity.noteWrittenFormat(format).then(() => this.#tell(), this.#onFailed);
+    this.#deps.identity.noteWrittenFormat(format).then(() => this.#notify(), this.#onFailed);
   }
 
   readonly #onFailed = (error: unknown): void =>
     this.#deps.log.error({ error }, 'failed to save the storage format');
 
-  #tell(): void {
+  #notify(): void {
     // Peers assume the first format if there is no gossip entry, so that format needn't be announced.
     if (Math.max(this.#target(), this.#stored) <= firstFormat) return;
     this.#deps.gossip.state.set(

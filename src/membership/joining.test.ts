@@ -6,10 +6,10 @@ import { Joining } from './joining.ts';
 
 const [n2, n3, n4] = ['n2', 'n3', 'n4'].map(nodeId) as [NodeId, NodeId, NodeId];
 
-function joining(...judges: NodeId[]): { readonly env: FakeEnv; readonly joining: Joining } {
+function joining(...approvers: NodeId[]): { readonly env: FakeEnv; readonly joining: Joining } {
   const env = new FakeEnv();
   const log = silentLogger();
-  return { env, joining: new Joining({ env, log, judges: new Set(judges), assessment: 'judge' }) };
+  return { env, joining: new Joining({ env, log, approvers: new Set(approvers), assessment: 'judge' }) };
 }
 
 test('a node joins when its peers have responded or the timeout expires', () => {

@@ -11,7 +11,7 @@ export interface JoiningDependencies {
   readonly env: Env;
   readonly log: Logger;
   /** The nodes that must approve this node's store before this node serves requests. Usually empty. Approval has no timeout. */
-  readonly judges: ReadonlySet<NodeId>;
+  readonly approvers: ReadonlySet<NodeId>;
   /** Describes the condition for approval. Completes the log message "this node will not serve requests until n1, n2 ...". */
   readonly assessment: string;
 }
@@ -33,16 +33,16 @@ export class Joining {
 
   /** Starts waiting for approval from `judges`. If no approval is needed, waits up to `waitMs` for `peers` to respond. */
   begin(peers: Iterable<string>, waitMs: number): void {
-    const { env, log, judges, assessment } = this.#deps;
-    for (const node of judges.size > 0 ? judges : peers) this.#awaited.add(node);
-    if (judges.size > 0) {
-      const tell = (): void =>
+    const { env, log, approvers, assessment } = this.#deps;
+    for (const node of approvers.size > 0 ? approvers : peers) this.#awaited.add(node);
+    if (approvers.size > 0) {
+      const notify = (): void =>
         log.warn(
           { waitingFor: [...this.#awaited] },
           `this node will not serve requests until ${[...this.#awaited].join(', ')} ${assessment}`,
         );
-      tell();
-      this.#timer = env.timers.every(approvalLogIntervalMs, tell);
+      notify();
+      this.#timer = env.timers.every(approvalLogIntervalMs, notify);
     } else this.#timer = env.timers.after(waitMs, () => this.#join());
     if (this.#awaited.size === 0) this.#join();
   }
@@ -58,7 +58,7 @@ export class Joining {
 
   /** True if this node's store required approval at startup, whether or not it has been approved since. */
   get isChecked(): boolean {
-    return this.#deps.judges.size > 0;
+    return this.#deps.approvers.size > 0;
   }
 
   /** Records a peer's first response. If the store needs approval, call this only when the peer has accepted the store. */

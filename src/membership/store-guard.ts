@@ -17,7 +17,7 @@ export interface StoreGuardDependencies {
   readonly layout: ClusterLayout;
   readonly identity: Pick<IdentityStore, 'replicaId' | 'former' | 'suspend' | 'outdate' | 'retire'>;
   /** Records a peer's store. Returns a rejection reason if it missed deletions whose tombstones have been garbage-collected. */
-  readonly exchangeLog: { greeted(node: NodeId, store: Hello): string | undefined };
+  readonly exchangeLog: { checkHandshake(node: NodeId, store: Hello): string | undefined };
   /** Fetches a peer's newer cluster map. */
   readonly learnFrom: (node: NodeId) => Promise<void> | undefined;
   /** Called for every peer whose store is neither lost nor outdated. */
@@ -49,7 +49,7 @@ export function guardStore(
     outdated: (peer) => {
       if (isLost(layout.map, peer))
         return `the data of ${peer.nodeId} belongs to a node that the cluster has removed or declared lost: other nodes have taken its place`;
-      const reason = exchangeLog.greeted(nodeId(peer.nodeId), peer);
+      const reason = exchangeLog.checkHandshake(nodeId(peer.nodeId), peer);
       if (reason === undefined) onValidStore(peer);
       return reason;
     },

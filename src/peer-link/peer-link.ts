@@ -141,7 +141,7 @@ export class PeerLink {
     this.#env.timers.endOfTick(() => this.#endAll('closed', 'closed'));
     if (!wasConnected) return;
     this.counters.disconnects++;
-    this.#tell({ kind: 'disconnected', reason: 'closed', message: 'closed by this node' });
+    this.#notify({ kind: 'disconnected', reason: 'closed', message: 'closed by this node' });
   }
 
   /** Shortens the wait for the next connection attempt, because the peer is known to be reachable. Does nothing while connected. */
@@ -398,7 +398,7 @@ export class PeerLink {
   #connected(peer: Hello): void {
     this.#handshakeMs = this.#env.clock.monotonicMs() - this.#dialedMs;
     this.counters.connects++;
-    this.#tell({ kind: 'connected', peer });
+    this.#notify({ kind: 'connected', peer });
     this.#noteMapVersion(peer.mapNumber);
   }
 
@@ -411,7 +411,7 @@ export class PeerLink {
     }
     this.#silence.heard(this.#env.clock.monotonicMs(), false);
     // Report the disconnect before failing the calls, so that their coordinators don't choose this peer again.
-    this.#tell({ kind: 'disconnected', reason, message });
+    this.#notify({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');
     // The peer may have rejected the handshake because it has a newer cluster map that doesn't list this node.
     const peer = reply?.self;
@@ -436,7 +436,7 @@ export class PeerLink {
     }
   }
 
-  #tell(state: LinkState): void {
+  #notify(state: LinkState): void {
     for (const listener of this.#stateListeners) listener(state);
   }
 }

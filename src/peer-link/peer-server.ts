@@ -124,15 +124,15 @@ export class PeerServer {
   #isOlder(hello: Hello, connected: Hello): boolean {
     const { nodeId } = hello;
     const responding = this.#deps.responding?.(nodeId);
-    const responses = responding !== undefined && isSameProcess(hello, responding);
+    const isResponding = responding !== undefined && isSameProcess(hello, responding);
     const displaced = this.#displaced.get(nodeId);
     // Keep rejecting a displaced process. Otherwise, two live processes would keep replacing each other.
-    if (displaced !== undefined && isSameProcess(hello, displaced) && !responses) return true;
+    if (displaced !== undefined && isSameProcess(hello, displaced) && !isResponding) return true;
     if (!startedBefore(hello, connected)) return false;
     // The caller appears to be older, but that is certain only if both processes use the same store. If the stores differ, the
     // clock may have moved backward after a disk wipe, or the node may have gone back to its old disk. In that case, accept the
     // caller if it is the process that responds at the node's address.
-    if (!responses || hello.replicaId === connected.replicaId) return true;
+    if (!isResponding || hello.replicaId === connected.replicaId) return true;
     this.#displaced.set(nodeId, connected);
     return false;
   }

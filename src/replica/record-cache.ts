@@ -244,14 +244,14 @@ export class RecordCache {
   /** Evicts the records that match `isGone`, calling `nextTurn` periodically to yield. Records added concurrently may remain. */
   async forget(isGone: (recordKey: Uint8Array) => boolean, nextTurn: () => Promise<void>): Promise<void> {
     const walked = new Set<Generation>();
-    let looks = 0;
+    let polls = 0;
     for (;;) {
       // Scan the old generation first, because records only move from old to young.
       const generation = [this.#old, this.#young].find((one) => !walked.has(one));
       if (generation === undefined) return;
       walked.add(generation);
       for (const name of generation.entries.keys()) {
-        if (looks++ % namesPerTurn === 0) await nextTurn();
+        if (polls++ % namesPerTurn === 0) await nextTurn();
         if (isGone(Buffer.from(name, 'latin1'))) this.delete(name);
       }
     }

@@ -28,7 +28,7 @@ export class DeferredDeletion {
   readonly #timer: Timer;
   readonly #openMax: number;
   readonly #open = new Map<string, FileHandle>();
-  #look: Promise<void> | undefined;
+  #poll: Promise<void> | undefined;
   /** The number of polls to skip. */
   #passes = 0;
 
@@ -46,10 +46,10 @@ export class DeferredDeletion {
 
   /** Opens new files and closes deleted ones. Never rejects. */
   look(): Promise<void> {
-    this.#look ??= this.#renew().finally(() => {
-      this.#look = undefined;
+    this.#poll ??= this.#renew().finally(() => {
+      this.#poll = undefined;
     });
-    return this.#look;
+    return this.#poll;
   }
 
   async #renew(): Promise<void> {
@@ -79,7 +79,7 @@ export class DeferredDeletion {
 
   async stop(): Promise<void> {
     this.#timer.cancel();
-    await this.#look;
+    await this.#poll;
     await Promise.all([...this.#open.values()].map(closed));
     this.#open.clear();
   }

@@ -116,7 +116,7 @@ test('ignores unusable files and reports them once', async () => {
     // The files may still be partially written.
     await certificates.look();
     expect(lines).toEqual([]);
-    for (let looks = 0; looks < 3; looks++) await certificates.look();
+    for (let polls = 0; polls < 3; polls++) await certificates.look();
     expect(lines).toHaveLength(1);
     expect(lines[0]).toMatch(message);
     expect(certificates.alarms).toEqual([expect.stringMatching(message)]);
@@ -127,7 +127,7 @@ test('ignores unusable files and reports them once', async () => {
 test('an invalid certificate never replaces a valid one', async () => {
   const certificates = open();
   credentials.write(await authority.issue('node', 'n1', { from: -10, until: -1 }));
-  for (let looks = 0; looks < 2; looks++) await certificates.look();
+  for (let polls = 0; polls < 2; polls++) await certificates.look();
   expect(certificates.current.context.cert).toBe(first.certificate);
   expect(certificates.alarms).toEqual([expect.stringMatching(/has expired or is not valid yet/)]);
 });
@@ -137,7 +137,7 @@ test('rejects the certificate of another node', async () => {
   const certificates = open(credentials.files, (bearer) => nodeNameProblem(bearer, 'n1', names));
   const other = await authority.issue('node', 'n2');
   credentials.write(other);
-  for (let looks = 0; looks < 2; looks++) await certificates.look();
+  for (let polls = 0; polls < 2; polls++) await certificates.look();
   expect(certificates.current.context.cert).toBe(first.certificate);
   expect(certificates.alarms).toEqual([
     expect.stringMatching(

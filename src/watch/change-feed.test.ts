@@ -76,14 +76,14 @@ function node(logBytes = 64 * 1024) {
   return { env, feed, put, collect, query, storeLater, isKept: () => isKept };
 }
 
-const told = (found: FoundChanges | undefined): readonly string[] | undefined =>
+const reported = (found: FoundChanges | undefined): readonly string[] | undefined =>
   found?.entries.map(({ key, record }) => `${Buffer.from(key)}=${Buffer.from(record)}`);
 
 test('notifies a waiting reader once the change is on the disk', async () => {
   const { env, feed, put, query, storeLater } = node();
   let heard: readonly string[] | undefined;
   const read = feed.read(query(), env.clock.monotonicMs() + 5_000).then((found) => {
-    heard = told(found);
+    heard = reported(found);
   });
   const store = storeLater();
   put('a', '1');
@@ -103,7 +103,7 @@ test('notifies a waiting reader of a change right after a new cluster map', asyn
   put('a', '1');
   const first = await read;
   expect(first).toEqual({ position: 0, end: 0, entries: [] });
-  expect(told(await feed.read({ ...behind, position: 0 }, 0))).toEqual(['a=1']);
+  expect(reported(await feed.read({ ...behind, position: 0 }, 0))).toEqual(['a=1']);
 });
 
 test('reports a key that changed three times once, with its current value', async () => {
@@ -112,7 +112,7 @@ test('reports a key that changed three times once, with its current value', asyn
   for (const value of ['1', '2', '3']) put('a', value);
   put('b', '1');
   const found = await feed.read(behind, 0);
-  expect(told(found)).toEqual(['a=3', 'b=1']);
+  expect(reported(found)).toEqual(['a=3', 'b=1']);
   expect(found?.position).toBe(4);
 });
 
@@ -135,7 +135,7 @@ test('a reader that missed a since-collected tombstone loses its position', asyn
   put('b', '1');
   collect('a');
   expect(await feed.read(behind, 0)).toBeUndefined();
-  expect(told(await feed.read(level, 0))).toEqual(['b=1']);
+  expect(reported(await feed.read(level, 0))).toEqual(['b=1']);
 });
 
 test('drops an idle log, and gives the next one a new name', () => {

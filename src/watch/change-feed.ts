@@ -93,7 +93,7 @@ const keysPerPiece = 1_000;
 /** The number of changes to check before yielding to the event loop. */
 const changesPerTick = 5_000;
 const entryBytes = 64;
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** The partition and key of the log entry that marks the start of a watch. No real record has an empty key. */
 const noPartition = partitionId(0);
 const noKey = new Uint8Array(0);
@@ -131,7 +131,7 @@ export class ChangeFeed implements BackgroundService {
       this.#log = new ChangeLog(nextName(), this.#options.logBytes);
       this.#compared.clear();
       this.#writtenTo = undefined;
-      this.#timer = env.timers.every(lookMs, () => this.#look());
+      this.#timer = env.timers.every(pollMs, () => this.#poll());
       onKept(true);
     }
     return this.#log;
@@ -231,7 +231,7 @@ export class ChangeFeed implements BackgroundService {
       const keysMax = env.rarePath('watch-piece-of-one') ? 1 : keysPerPiece;
       const found = findChanges(log, position, query, keysMax);
       if (found.places.size > 0) {
-        const read = await this.#told(log, found);
+        const read = await this.#reported(log, found);
         // If the cluster map has changed, this node may have dropped the requested records.
         return layout.version === version ? read : { position, end: log.end, entries: [] };
       }
@@ -251,7 +251,7 @@ export class ChangeFeed implements BackgroundService {
    * with `undefined` if a tombstone has been collected. Without the tombstone's context, a client couldn't tell that the deletion
    * is newer than the client's copy of the value.
    */
-  async #told(log: ChangeLog, { places, position }: ChangesFound): Promise<FoundChanges | undefined> {
+  async #reported(log: ChangeLog, { places, position }: ChangesFound): Promise<FoundChanges | undefined> {
     const { shown, storing } = this.#deps;
     /** Changes in the same write batch share a promise. */
     const stored = new Set<Promise<void>>();
@@ -307,7 +307,7 @@ export class ChangeFeed implements BackgroundService {
     });
   }
 
-  #look(): void {
+  #poll(): void {
     if (this.#deps.env.clock.monotonicMs() - this.#askedAtMs >= this.#options.keepMs) {
       this.#drop();
       return;

@@ -149,8 +149,8 @@ export class SettledChanges {
       // Discard the result if the map or the log was replaced, because the partitions or log positions may no longer apply.
       if (layout.version !== version || feed.begin() !== log) return;
       if (equal === undefined || !this.#isEnough(ownerClass, node, equal)) continue;
-      const told = equal.left === undefined ? { begunAtMicros, place: equal.place } : incompleteExchange;
-      feed.compared(ownerClass).add({ node, heldTo, endedAt: log.end, ...told });
+      const reported = equal.left === undefined ? { begunAtMicros, place: equal.place } : incompleteExchange;
+      feed.compared(ownerClass).add({ node, heldTo, endedAt: log.end, ...reported });
     }
     if (layout.version === version && !this.#isSettled(share, heldTo)) await sleep(env.timers, retryMs);
   }

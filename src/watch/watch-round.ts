@@ -47,7 +47,7 @@ interface FollowedReplica extends FollowedPlace {
 
 /** The client gets a heartbeat if nothing has been sent for this long. */
 const silentMsMax = 10_000;
-const lookMs = 1_000;
+const pollMs = 1_000;
 /** How often to ask the other replicas to keep their change logs. A replica drops its log if no watch is using it. */
 const keepEveryMs = 60_000;
 /** A replica responds at least this often, so that the watch detects failures and the client learns of anti-entropy progress. */
@@ -82,7 +82,7 @@ export class WatchRound {
   readonly #sending = new Semaphore(1);
   #telling: Promise<void> = Promise.resolve();
   #waiting = 0;
-  #toldAtMs: number;
+  #reportedAtMs: number;
   #keptAtMs = Number.NEGATIVE_INFINITY;
   #signs: Timer | undefined;
 
@@ -101,7 +101,7 @@ export class WatchRound {
     this.#others = point?.others ?? [];
     this.#ahead = point?.ahead ?? [];
     this.#isSynced = point?.isSynced === true;
-    this.#toldAtMs = dependencies.env.clock.monotonicMs();
+    this.#reportedAtMs = dependencies.env.clock.monotonicMs();
     this.#replicas = plan.list.map((node, at) => {
       const place = point?.places[at] ?? { node, log: 0, position: 0, readTo: 0 };
       return { ...place, knownUntil: 0, others: [], isSettled: this.#isSynced };
@@ -137,12 +137,12 @@ export class WatchRound {
     const { point, isGap } = this.#start;
     if (point === undefined) await Promise.all(this.#replicas.map((replica) => this.#begin(replica)));
     if (this.#isOver) return await this.#over.promise;
-    await this.#tell(() => this.#message({ isGap }));
+    await this.#notify(() => this.#message({ isGap }));
     this.#hasBegun = true;
     // The client may have disconnected while the first message was being sent.
     if (this.#isOver) return await this.#over.promise;
-    this.#signs = this.#deps.env.timers.every(lookMs, () => this.#look());
-    this.#look();
+    this.#signs = this.#deps.env.timers.every(pollMs, () => this.#poll());
+    this.#poll();
     for (const replica of this.#replicas)
       this.#follow(replica).catch((error: unknown) => this.#over.reject(error));
     return await this.#over.promise;
@@ -185,7 +185,7 @@ export class WatchRound {
     };
     if (entries.length === 0) move();
     else
-      await this.#tell(() => {
+      await this.#notify(() => {
         move();
         replica.readTo = readTo;
         return this.#message({ entries });
@@ -217,7 +217,7 @@ export class WatchRound {
       if (response === undefined) return;
       const { entries, done, partition, after, end } = response;
       replica.readTo = end;
-      if (entries.length > 0) await this.#tell(() => this.#message({ entries, isListed: true }));
+      if (entries.length > 0) await this.#notify(() => this.#message({ entries, isListed: true }));
       if (done) return;
       await this.#catchUp(replica, end);
       next = { partition, after };
@@ -228,7 +228,7 @@ export class WatchRound {
     if (this.#isOver) return;
     replica.isSettled = true;
     if (!this.#replicas.every(({ isSettled }) => isSettled)) return;
-    await this.#tell(() => {
+    await this.#notify(() => {
       this.#isSynced = true;
       return this.#message({ isSynced: true });
     });
@@ -293,19 +293,19 @@ export class WatchRound {
   }
 
   /** Queues a message. `make` runs just before sending, so that the message has the latest positions. */
-  #tell(make: () => WatchMessage): Promise<void> {
+  #notify(make: () => WatchMessage): Promise<void> {
     this.#waiting++;
     const send = async (): Promise<void> => {
       if (this.#isOver || this.#watcher.signal.aborted) return;
       const message = make();
-      this.#toldAtMs = this.#deps.env.clock.monotonicMs();
-      this.#telling = this.#watcher.tell(message);
+      this.#reportedAtMs = this.#deps.env.clock.monotonicMs();
+      this.#telling = this.#watcher.notify(message);
       await this.#telling;
     };
     return this.#sending.run(send).finally(() => this.#waiting--);
   }
 
-  #look(): void {
+  #poll(): void {
     const { env, ask } = this.#deps;
     const nowMs = env.clock.monotonicMs();
     if (nowMs - this.#keptAtMs >= keepEveryMs) {
@@ -315,7 +315,7 @@ export class WatchRound {
       for (const node of others) void ask(node, this.#query(FollowChanges_Step.STEP_BEGIN));
     }
     // A client that still has messages queued needs no heartbeat.
-    if (nowMs - this.#toldAtMs < silentMsMax || this.#waiting > 0) return;
-    this.#tell(() => this.#message({})).catch((error: unknown) => this.#over.reject(error));
+    if (nowMs - this.#reportedAtMs < silentMsMax || this.#waiting > 0) return;
+    this.#notify(() => this.#message({})).catch((error: unknown) => this.#over.reject(error));
   }
 }

@@ -22,12 +22,12 @@ function watching(
   resume?: ResumePoint,
 ) {
   const env = new FakeEnv();
-  const told: WatchMessage[] = [];
+  const reported: WatchMessage[] = [];
   const client = new AbortController();
   const watcher = {
     signal: client.signal,
-    tell: (message: WatchMessage) => {
-      told.push(message);
+    notify: (message: WatchMessage) => {
+      reported.push(message);
       return take(message);
     },
   };
@@ -37,7 +37,7 @@ function watching(
     client.abort();
     await run;
   };
-  return { env, told, run, leave };
+  return { env, told: reported, run, leave };
 }
 
 /** Partition 1 is followed on n2 until n2 loses its log. */
@@ -61,19 +61,23 @@ function losingReplica() {
 test('delivers the in-flight message before failing over to another replica', async () => {
   const { script, lose } = losingReplica();
   const slow = Promise.withResolvers<void>();
-  const { env, told, leave } = watching(script, false, async ({ entries }) => {
+  const {
+    env,
+    told: reported,
+    leave,
+  } = watching(script, false, async ({ entries }) => {
     if (entries.length > 0) await slow.promise;
   });
-  await passUntil(env, () => told.length === 2);
+  await passUntil(env, () => reported.length === 2);
   lose();
   const laterMs = env.clock.monotonicMs() + 3_000;
   await passUntil(env, () => env.clock.monotonicMs() > laterMs);
   // The first message after the failover has a token that is past the change.
-  expect(told.map(({ entries }) => entries.length)).toEqual([0, 1]);
+  expect(reported.map(({ entries }) => entries.length)).toEqual([0, 1]);
   slow.resolve();
-  await passUntil(env, () => told.some(({ isSynced }) => isSynced));
-  expect(told.at(-1)?.point.places.map(({ node }) => node)).toEqual(['n1', 'n3']);
-  expect(told.some(({ isGap }) => isGap)).toBe(false);
+  await passUntil(env, () => reported.some(({ isSynced }) => isSynced));
+  expect(reported.at(-1)?.point.places.map(({ node }) => node)).toEqual(['n1', 'n3']);
+  expect(reported.some(({ isGap }) => isGap)).toBe(false);
   await leave();
 });
 
@@ -85,9 +89,9 @@ test('a resumed watch fails over without a gap if a followed replica has lost it
   );
   await before.leave();
   lose();
-  const { env, told, leave } = watching(script, false, undefined, before.told.at(-1)?.point);
-  await passUntil(env, () => told.at(-1)?.point.places.some(({ node }) => node === 'n3') === true);
-  expect(told.some(({ isGap }) => isGap)).toBe(false);
+  const { env, told: reported, leave } = watching(script, false, undefined, before.told.at(-1)?.point);
+  await passUntil(env, () => reported.at(-1)?.point.places.some(({ node }) => node === 'n3') === true);
+  expect(reported.some(({ isGap }) => isGap)).toBe(false);
   await leave();
 });
 
@@ -110,10 +114,14 @@ test('leaves nothing running if the client disconnects on the first message', as
 test('ends the watch if a message cannot be delivered, even if a replica was lost at the same time', async () => {
   const { script, lose } = losingReplica();
   const slow = Promise.withResolvers<void>();
-  const { env, told, run } = watching(script, false, async ({ entries }) => {
+  const {
+    env,
+    told: reported,
+    run,
+  } = watching(script, false, async ({ entries }) => {
     if (entries.length > 0) await slow.promise;
   });
-  await passUntil(env, () => told.length === 2);
+  await passUntil(env, () => reported.length === 2);
   lose();
   await passUntil(env, () => env.clock.monotonicMs() > 3_000);
   slow.reject(new Error('the key has no majority'));
@@ -123,7 +131,11 @@ test('ends the watch if a message cannot be delivered, even if a replica was los
 test('keeps sending changes during a listing that outlasts the log', async () => {
   const pages = 10;
   let end = 0;
-  const { env, told, leave } = watching(
+  const {
+    env,
+    told: reported,
+    leave,
+  } = watching(
     {
       homes: [['n1']],
       response: (_, { step, position, partition }) => {
@@ -139,8 +151,8 @@ test('keeps sending changes during a listing that outlasts the log', async () =>
     },
     true,
   );
-  await passUntil(env, () => told.some(({ isSynced }) => isSynced));
-  expect(told.some(({ isGap }) => isGap)).toBe(false);
-  expect(told.filter(({ isListed }) => isListed)).toHaveLength(pages + 1);
+  await passUntil(env, () => reported.some(({ isSynced }) => isSynced));
+  expect(reported.some(({ isGap }) => isGap)).toBe(false);
+  expect(reported.filter(({ isListed }) => isListed)).toHaveLength(pages + 1);
   await leave();
 });

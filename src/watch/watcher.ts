@@ -24,7 +24,7 @@ export interface Watcher {
   /** Aborted when the client disconnects. */
   readonly signal: AbortSignal;
   /** Resolves when there is room for the next message. Rejects when nothing more can be sent. */
-  tell(message: WatchMessage): Promise<void>;
+  notify(message: WatchMessage): Promise<void>;
 }
 
 export type ReplicaResponse =

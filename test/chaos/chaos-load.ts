@@ -325,12 +325,12 @@ const promiseOf: ReadonlyMap<string, 'lost' | 'untrue'> = new Map([
 
 function sorted(violations: readonly Violation[]): Findings {
   const findings = { lost: [] as string[], untrue: [] as string[], other: [] as string[] };
-  const told = new Set<string>();
+  const reported = new Set<string>();
   for (const { checker, bucket, key, message, attempts } of violations) {
     // Every later read misses a lost write, so count it only once.
     const subject = `${checker} ${bucket}/${key} ${attempts[0] ?? message}`;
-    if (told.has(subject)) continue;
-    told.add(subject);
+    if (reported.has(subject)) continue;
+    reported.add(subject);
     findings[promiseOf.get(checker) ?? 'other'].push(`${checker}: ${bucket}/${key}: ${message}`);
   }
   return findings;

@@ -167,7 +167,7 @@ function worldOf(
     faultMs,
     sleep: (ms) => pause(Math.max(0, Math.min(ms, overAtMs - performance.now()))),
     over: () => performance.now() >= overAtMs,
-    tell: (sentence) => say(`  ${sentence}`),
+    notify: (sentence) => say(`  ${sentence}`),
     wrong(sentence) {
       say(`  VIOLATION: ${sentence}`);
       wrong.push(sentence);

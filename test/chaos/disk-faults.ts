@@ -17,7 +17,7 @@ export const diskFaults: readonly FaultKind[] = [
     async inject(world) {
       const victim = world.random.below(world.cluster.nodes.length);
       const disk = world.cluster.smallDisk(victim);
-      world.tell(`the disk of n${victim + 1} is full`);
+      world.notify(`the disk of n${victim + 1} is full`);
       disk.fill();
       await expectFailStop(world, victim, /Free up disk space/);
       await world.sleep(world.faultMs);
@@ -37,7 +37,7 @@ export const diskFaults: readonly FaultKind[] = [
     async inject(world) {
       const victim = world.random.below(world.cluster.nodes.length);
       const which = world.random.pick(['all', 'first'] as const);
-      world.tell(
+      world.notify(
         `${which === 'all' ? 'every fsync' : 'the first fsync of each thread'} of n${victim + 1} fails`,
       );
       const pid = world.cluster.node(victim).pid as number;
@@ -73,7 +73,7 @@ async function losePower(world: FaultWorld, count: () => number): Promise<() => 
   for (;;) {
     await world.sleep(world.random.between(2_000, 8_000));
     const victims = pickSome(numbers, count(), world.random);
-    world.tell(`${victims.map((victim) => `n${victim + 1}`).join(' ')}: power lost`);
+    world.notify(`${victims.map((victim) => `n${victim + 1}`).join(' ')}: power lost`);
     // Pause all victims first, so that no disk image is older than an acknowledgment from another victim.
     for (const victim of victims) world.cluster.node(victim).signal('SIGSTOP');
     await Promise.all(victims.map((victim) => world.cluster.loopDisk(victim).copyImage()));
@@ -105,7 +105,7 @@ async function expectFailStop(world: FaultWorld, victim: number, advice: RegExp)
   }
   if (code !== SERVER_EXIT.storage) world.wrong(`${node.id} exited with ${code} when its disk failed`);
   if (!advice.test(node.log)) world.wrong(`${node.id} did not log advice about its disk`);
-  world.tell(`${node.id} has stopped`);
+  world.notify(`${node.id} has stopped`);
 }
 
 async function restart(world: FaultWorld, victim: number): Promise<void> {

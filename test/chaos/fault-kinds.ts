@@ -23,7 +23,7 @@ export interface FaultWorld {
   /** Returns true once `faultMs` has elapsed. */
   over(): boolean;
   /** Prints a progress message. */
-  tell(sentence: string): void;
+  notify(sentence: string): void;
   /** Reports a violation that clients can't observe. */
   wrong(sentence: string): void;
   /** Kills one node with SIGKILL while the others are up, and measures how long its keys are unwritable. */

@@ -60,12 +60,12 @@ async function keepSetting(
   while (!world.over()) {
     const faults = new Map(allLinks(world.cluster.nodes.length).map((link) => [link, draw()]));
     const broken = [...faults.values()].filter(({ kind }) => kind !== 'none').length;
-    world.tell(`${broken} of ${faults.size} links are broken`);
+    world.notify(`${broken} of ${faults.size} links are broken`);
     network.set(faults);
     await world.sleep(world.random.between(every.leastMs, every.mostMs));
   }
   const [cuts, flips] = [network.counts.cuts - before.cuts, network.counts.flips - before.flips];
-  if (cuts + flips > 0) world.tell(`${cuts} connections were cut and ${flips} bits flipped`);
+  if (cuts + flips > 0) world.notify(`${cuts} connections were cut and ${flips} bits flipped`);
   return () => network.heal();
 }
 

@@ -207,7 +207,7 @@ async function carry(from: Socket, to: Socket, link: Link, ends: Ends): Promise<
   };
   from.on('end', end);
   from.on('close', end);
-  let carried = 0;
+  let forwardedBytes = 0;
   for (;;) {
     const piece = pieces.shift();
     if (piece === undefined) {
@@ -222,7 +222,7 @@ async function carry(from: Socket, to: Socket, link: Link, ends: Ends): Promise<
     await link.open();
     const { fault } = link;
     const { length } = piece.bytes;
-    if (fault.kind === 'cut' && carried + length > fault.afterBytes) {
+    if (fault.kind === 'cut' && forwardedBytes + length > fault.afterBytes) {
       ends.counts.cuts++;
       to.write(piece.bytes.subarray(0, length >> 1), ends.reset);
       return;
@@ -232,7 +232,7 @@ async function carry(from: Socket, to: Socket, link: Link, ends: Ends): Promise<
       const at = ends.random.below(length);
       piece.bytes[at] = (piece.bytes[at] as number) ^ (1 << ends.random.below(8));
     }
-    carried += length;
+    forwardedBytes += length;
     heldBytes -= length;
     if (from.isPaused() && heldBytes <= heldBytesMax) from.resume();
     if (to.destroyed) break;

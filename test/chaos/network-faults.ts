@@ -14,7 +14,7 @@ export const networkFaults: readonly FaultKind[] = [
     describes: 'one or two nodes are partitioned from the rest',
     async inject(world) {
       const [few, many] = groups(world);
-      world.tell(`${named(few)} | ${named(many)}`);
+      world.notify(`${named(few)} | ${named(many)}`);
       await cut(world, [...linksBetween(few, many), ...linksBetween(many, few)]);
       await world.sleep(world.faultMs);
       return () => world.cluster.network.heal();
@@ -27,7 +27,7 @@ export const networkFaults: readonly FaultKind[] = [
     async inject(world) {
       const [few, many] = groups(world);
       const [from, to] = world.random.percent(50) ? [few, many] : [many, few];
-      world.tell(`${named(from)} -x-> ${named(to)}`);
+      world.notify(`${named(from)} -x-> ${named(to)}`);
       await cut(world, linksBetween(from, to));
       await world.sleep(world.faultMs);
       return () => world.cluster.network.heal();
@@ -44,7 +44,7 @@ export const networkFaults: readonly FaultKind[] = [
         const draw = world.random.below(3);
         const some = allLinks(world.cluster.nodes.length).filter(() => world.random.percent(30));
         await cut(world, draw === 0 ? one : draw === 1 ? [...one, ...linksBetween(many, few)] : some);
-        world.tell(
+        world.notify(
           draw === 2
             ? `${some.length} links cut`
             : `${named(few)} ${draw === 0 ? '-x->' : '|'} ${named(many)}`,
@@ -64,7 +64,7 @@ export const networkFaults: readonly FaultKind[] = [
       if (!(network instanceof NamespaceNetwork)) throw new Error('packet loss requires network namespaces');
       while (!world.over()) {
         const percent = world.random.between(5, 40);
-        world.tell(`dropping ${percent}% of packets`);
+        world.notify(`dropping ${percent}% of packets`);
         await network.lose(allLinks(world.cluster.nodes.length), percent);
         await world.sleep(world.random.between(2_000, 8_000));
       }

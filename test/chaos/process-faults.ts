@@ -42,7 +42,7 @@ export const processFaults: readonly FaultKind[] = [
       const numbers = world.cluster.nodes.map((_, number) => number);
       for (;;) {
         await world.sleep(world.random.between(2_000, 8_000));
-        world.tell('kill -9 of all nodes');
+        world.notify('kill -9 of all nodes');
         await Promise.all(world.cluster.nodes.map((node) => node.kill('SIGKILL')));
         if (world.over()) break;
         for (const number of numbers) world.cluster.start(number);
@@ -69,7 +69,7 @@ async function pauseInTurn(world: FaultWorld): Promise<() => Promise<void>> {
   for (;;) {
     stopped = pickSome(numbers, world.random.between(1, 2), world.random);
     const ms = world.random.between(1_000, 10_000);
-    world.tell(`SIGSTOP of ${stopped.map((number) => `n${number + 1}`).join(' and ')} for ${ms} ms`);
+    world.notify(`SIGSTOP of ${stopped.map((number) => `n${number + 1}`).join(' and ')} for ${ms} ms`);
     for (const number of stopped) world.cluster.node(number).signal('SIGSTOP');
     await world.sleep(ms);
     if (world.over()) break;

@@ -59,7 +59,7 @@ export function dotNamesOneValue(key: KeyHistory, run: RunHistory): readonly Vio
     closed.length === 0 ? clock : clock.filter((entry) => !clockCovers(closed, entry.join('/') as DotName));
   const shown = new Map<DotName, Showing>();
   const bad = new Set<DotName>();
-  const look = (
+  const poll = (
     version: SeenVersion,
     where: () => string,
     atMs: number,
@@ -98,7 +98,7 @@ export function dotNamesOneValue(key: KeyHistory, run: RunHistory): readonly Vio
     violations.push(violationOf(name, key, involved, atMs, `${dot}: ${message}`));
   };
   for (const version of witnessesThatCount(key, run)) {
-    look(
+    poll(
       version,
       () => `${version.node} stored one version at ${version.atMs} ms`,
       version.atMs,
@@ -108,10 +108,10 @@ export function dotNamesOneValue(key: KeyHistory, run: RunHistory): readonly Vio
   }
   for (const read of doneReads) {
     for (const version of read.outcome.versions)
-      look(version, () => `${attemptText(read)} shows one version`, read.returnedMs, read);
+      poll(version, () => `${attemptText(read)} shows one version`, read.returnedMs, read);
   }
   for (const { node, versions } of key.replicas) {
-    for (const version of versions) look(version, () => `${node} holds one version at the end`, run.endedMs);
+    for (const version of versions) poll(version, () => `${node} holds one version at the end`, run.endedMs);
   }
   return violations;
 }

@@ -16,7 +16,7 @@ export function readValues(key: KeyHistory, run: RunHistory): readonly Violation
   const violations: Violation[] = [];
   const writers = writersOf(run);
   const reported = new Set<string>();
-  const look = (
+  const poll = (
     value: string | undefined,
     untilMs: number,
     where: () => string,
@@ -38,11 +38,11 @@ export function readValues(key: KeyHistory, run: RunHistory): readonly Violation
   };
   for (const read of knownVersions(key).doneReads) {
     for (const { value } of read.outcome.versions)
-      look(value, read.returnedMs, () => `${attemptText(read)} shows`, read);
+      poll(value, read.returnedMs, () => `${attemptText(read)} shows`, read);
   }
-  for (const { value, atMs, node } of key.witnessed) look(value, atMs, () => `${node} stored at ${atMs} ms`);
+  for (const { value, atMs, node } of key.witnessed) poll(value, atMs, () => `${node} stored at ${atMs} ms`);
   for (const { versions, node } of key.replicas) {
-    for (const { value } of versions) look(value, run.endedMs, () => `${node} ends up with`);
+    for (const { value } of versions) poll(value, run.endedMs, () => `${node} ends up with`);
   }
   return violations;
 }

@@ -39,7 +39,7 @@ export class WatchedKeys {
   readonly #backwards = new Set<Violation>();
   #known = new Map<string, ToldState>();
   /** The states received since the last gap. */
-  #told = new Map<string, ToldState>();
+  #reported = new Map<string, ToldState>();
   /** True while `synced` is expected, which is after the start and after every gap. */
   #isSyncOpen = true;
 
@@ -50,7 +50,7 @@ export class WatchedKeys {
   /** Discards the watcher's state, which may be outdated. */
   gap(): void {
     this.#known.clear();
-    this.#told.clear();
+    this.#reported.clear();
     this.#isSyncOpen = true;
   }
 
@@ -62,13 +62,13 @@ export class WatchedKeys {
 
   /** The watcher's state after `synced`. */
   get memory(): WatcherMemory {
-    return { known: new Map(this.#known), told: new Map(this.#told) };
+    return { known: new Map(this.#known), told: new Map(this.#reported) };
   }
 
   /** Rolls the watcher back to a snapshot. */
-  restore({ known, told }: WatcherMemory): void {
+  restore({ known, told: reported }: WatcherMemory): void {
     this.#known = new Map(known);
-    this.#told = new Map(told);
+    this.#reported = new Map(reported);
     this.#isSyncOpen = false;
   }
 
@@ -84,11 +84,11 @@ export class WatchedKeys {
 
   /** Records a state from a watch event. If `isReplayed`, it may be older than earlier states. */
   told(key: KeyName, state: ToldState, atMs: number, isReplayed = false): void {
-    const before = this.#told.get(pathOf(key));
+    const before = this.#reported.get(pathOf(key));
     const problem = before && !isReplayed ? wentBack(before, state) : undefined;
     if (problem !== undefined)
       this.#backwards.add(this.#violate(key, `${this.#watcher} received an older state: ${problem}`, atMs));
-    this.#told.set(pathOf(key), isReplayed && before !== undefined ? joined(before, state) : state);
+    this.#reported.set(pathOf(key), isReplayed && before !== undefined ? joined(before, state) : state);
     this.read(key, state);
   }
 

@@ -68,8 +68,8 @@ test('keys stay intact and readable while the replication factor changes from on
       await sleep(writeIntervalMs);
     }
   })();
-  const told = await kindred(n3, 'bucket', 'update', 'default', '--replication', '3', '--watch');
-  expect(told).toMatch(/^map version \d+: the change is done/);
+  const reported = await kindred(n3, 'bucket', 'update', 'default', '--replication', '3', '--watch');
+  expect(reported).toMatch(/^map version \d+: the change is done/);
   writing = false;
   await client;
 

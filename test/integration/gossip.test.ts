@@ -48,9 +48,9 @@ test('nodes exchange state, pick up the new generation of a restarted peer, and 
   const ports = await freePorts(3);
   const [n1, n2] = await Promise.all([start('n1', ports), start('n2', ports)]);
   const stranger = await start('n3', ports, 'other');
-  const told = ({ peers }: NodeParts, node: string): readonly string[] =>
+  const reported = ({ peers }: NodeParts, node: string): readonly string[] =>
     peers.gossip.state.entriesOf(node).map(({ key }) => key);
-  await until(async () => told(n1, 'n2').includes('load') && told(n2, 'n1').includes('load'));
+  await until(async () => reported(n1, 'n2').includes('load') && reported(n2, 'n1').includes('load'));
   const { state } = n1.peers.gossip;
   expect(state.get('n2', 'address')).toBe(`127.0.0.1 1001 ${ports[1]} 2001`);
   expect(state.get('n2', 'zone')).toBe('zone-2');
@@ -59,14 +59,14 @@ test('nodes exchange state, pick up the new generation of a restarted peer, and 
   expect(state.get('n2', 'layout')).toBe(state.get('n1', 'layout'));
   await until(async () => stranger.peers.gossip.counters.refused > 0);
   await until(async () => n1.peers.gossip.counters.refused > 0);
-  expect(told(n1, 'n3')).toEqual([]);
-  expect(told(stranger, 'n1')).toEqual([]);
+  expect(reported(n1, 'n3')).toEqual([]);
+  expect(reported(stranger, 'n1')).toEqual([]);
 
   const { generation } = state.digestOf('n2');
   await stop(running.splice(running.indexOf(n2), 1)[0] as NodeParts);
   await until(async () => n1.peers.liveness.state('n2') === 'failed');
   await start('n2', ports);
   await until(async () => n1.peers.gossip.state.digestOf('n2').generation > generation);
-  await until(async () => told(n1, 'n2').includes('load'));
+  await until(async () => reported(n1, 'n2').includes('load'));
   expect(n1.peers.gossip.counters.malformedFrames).toBe(0);
 });

@@ -6,7 +6,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import type { Clients } from '../support/grpc/client-port.ts';
 
-const retryBudget = { timeout: 30_000, interval: 50 };
+const pollOptions = { timeout: 30_000, interval: 50 };
 /** Limits the client's rate. The test reads back every key that the client writes. */
 const writeIntervalMs = 10;
 const all = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;
@@ -36,7 +36,7 @@ async function settled({ cluster }: Clients): Promise<void> {
     .poll(async () => {
       const { status } = await cluster.getClusterStatus({});
       return status?.change?.step ?? 0;
-    }, retryBudget)
+    }, pollOptions)
     .toBe(0);
 }
 
@@ -51,7 +51,7 @@ test('one node joins and another leaves while clients write', async () => {
   await expect
     .poll(
       async () => (await clients.cluster.getClusterStatus({})).status?.members.map(({ id }) => id),
-      retryBudget,
+      pollOptions,
     )
     .toContain('n4');
   let written = 150;
@@ -91,7 +91,7 @@ test('the last of three nodes recovers the cluster, and two new nodes replace th
   const lost = ['n1', 'n2'];
   const recovered = await vi.waitFor(
     () => clients.cluster.recoverCluster({ lost, confirm: 'local' }),
-    retryBudget,
+    pollOptions,
   );
   expect(recovered).toMatchObject({ mapNumber: 2_000_000, deciders: ['n3'], partitionsWithOneCopy: 64 });
   const joining = ['n4', 'n5'].map((id) => cluster.join(id));
@@ -99,7 +99,7 @@ test('the last of three nodes recovers the cluster, and two new nodes replace th
     { oldId: 'n1', newId: 'n4' },
     { oldId: 'n2', newId: 'n5' },
   ];
-  await vi.waitFor(() => change(clients, { replace, lost }), retryBudget);
+  await vi.waitFor(() => change(clients, { replace, lost }), pollOptions);
   const [n4] = await Promise.all(joining);
   await settled(clients);
   for (const key of keys) {
@@ -124,7 +124,7 @@ test('garbage-collects tombstones whose clocks include a former replica', {
   const { clients } = cluster.nodes[0] as (typeof cluster.nodes)[number];
   const joining = cluster.join('n4');
   await expect
-    .poll(async () => (await clients.cluster.getClusterStatus({})).status?.members.length, retryBudget)
+    .poll(async () => (await clients.cluster.getClusterStatus({})).status?.members.length, pollOptions)
     .toBe(4);
   await change(clients, { add: ['n4'] });
   const nodes = [...cluster.nodes, await joining];

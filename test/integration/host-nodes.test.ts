@@ -87,13 +87,13 @@ async function isReady(port: number): Promise<boolean> {
   }
 }
 
-const retryBudget = { timeout: 60_000, interval: 50 };
+const pollOptions = { timeout: 60_000, interval: 50 };
 
 test('two hosts with two nodes each: spreads replicas across hosts, restarts a killed node, and stops all on SIGTERM', async () => {
   const { file, clients, http } = await configuration(['h1', 'h1', 'h2', 'h2']);
   const one = new Host('--config', file, '--nodes', 'n1,n2');
   const two = new Host('--config', file, '--nodes', 'n3, n4');
-  for (const port of http) await expect.poll(() => isReady(port), retryBudget).toBe(true);
+  for (const port of http) await expect.poll(() => isReady(port), pollOptions).toBe(true);
 
   const { topology, keyValue, channel } = clientsOf(clients[0] as string);
   for (let i = 0; i < 20; i++) {
@@ -104,14 +104,14 @@ test('two hosts with two nodes each: spreads replicas across hosts, restarts a k
 
   const pid = processOf(one, 'n2') as number;
   process.kill(pid, 'SIGKILL');
-  await expect.poll(() => one.output, retryBudget).toContain('n2 exited (signal SIGKILL); restarting it');
-  await expect.poll(() => processOf(one, 'n2'), retryBudget).toBeDefined();
+  await expect.poll(() => one.output, pollOptions).toContain('n2 exited (signal SIGKILL); restarting it');
+  await expect.poll(() => processOf(one, 'n2'), pollOptions).toBeDefined();
   expect(processOf(one, 'n2')).not.toBe(pid);
-  await expect.poll(() => isReady(http[1] as number), retryBudget).toBe(true);
+  await expect.poll(() => isReady(http[1] as number), pollOptions).toBe(true);
   // Poll until n1 also sees n2 as up.
   const put = { key: { key: Buffer.from('k') }, value: { data: Buffer.from('v') } };
   const report = async (): Promise<number> => (await keyValue.put(put)).report?.acked ?? 0;
-  await expect.poll(() => report().catch(() => 0), retryBudget).toBe(2);
+  await expect.poll(() => report().catch(() => 0), pollOptions).toBe(2);
   channel.close();
 
   expect(await Promise.all([one.end('SIGTERM'), two.end('SIGTERM')])).toEqual([0, 0]);
@@ -136,7 +136,7 @@ test('rejects invalid node lists before starting any node', async () => {
 test('a host whose nodes fail to start exits with their exit code', async () => {
   const { file, http } = await configuration(['h1']);
   const first = new Host('--config', file, '--nodes', 'n1');
-  await expect.poll(() => isReady(http[0] as number), retryBudget).toBe(true);
+  await expect.poll(() => isReady(http[0] as number), pollOptions).toBe(true);
   const second = new Host('--config', file, '--nodes', 'n1');
   expect(await second.ended).toBe(3);
   expect(second.output).toContain('will not be restarted');
@@ -148,7 +148,7 @@ test('a host reports the node that it had to kill, and exits with a failure', as
   const config = JSON.parse(readFileSync(file, 'utf8'));
   writeFileSync(file, JSON.stringify({ ...config, timeouts: { drain_ms: 100 } }));
   const host = new Host('--config', file, '--nodes', 'n1');
-  await expect.poll(() => isReady(http[0] as number), retryBudget).toBe(true);
+  await expect.poll(() => isReady(http[0] as number), pollOptions).toBe(true);
   process.kill(processOf(host, 'n1') as number, 'SIGSTOP');
   expect(await host.end('SIGTERM')).toBe(1);
   expect(host.output).toContain('n1 did not stop in time and was killed');

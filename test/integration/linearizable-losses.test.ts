@@ -13,7 +13,7 @@ import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { failureOf } from '../support/grpc/client-port.ts';
 
-const retryBudget = { timeout: 60_000, interval: 50 };
+const pollOptions = { timeout: 60_000, interval: 50 };
 const buckets = [{ name: 'locks', conflict_policy: 'linearizable' }];
 const keys = Array.from({ length: 40 }, (_, number) => ({ bucket: 'locks', key: Buffer.from(`k${number}`) }));
 const value = { data: Buffer.from('v'), contentType: '', metadata: {} };
@@ -29,14 +29,14 @@ test('replaces two of three nodes and adds another while the keys of a partition
   // Other nodes take over n1's partitions with higher ballots, and rewrite half of the keys.
   for (let index = 0; index < keys.length; index += 2) {
     const key = keys[index] as (typeof keys)[number];
-    const { revision = 0 } = await vi.waitFor(() => n2.clients.keyValue.put({ key, value }), retryBudget);
+    const { revision = 0 } = await vi.waitFor(() => n2.clients.keyValue.put({ key, value }), pollOptions);
     revisions[index] = revision;
   }
   await n2.node.stop({ deadlineMs: 0 });
 
   const { cluster: service, keyValue } = n3.clients;
   const lost = ['n1', 'n2'];
-  await vi.waitFor(() => service.recoverCluster({ lost, confirm: 'local' }), retryBudget);
+  await vi.waitFor(() => service.recoverCluster({ lost, confirm: 'local' }), pollOptions);
   const joining = ['n4', 'n5'].map((id) => cluster.join(id));
   const replace = [
     { oldId: 'n1', newId: 'n4' },
@@ -45,13 +45,13 @@ test('replaces two of three nodes and adds another while the keys of a partition
   await vi.waitFor(async () => {
     const { plan } = await service.planChange({ replace, lost });
     await service.applyChange({ planId: plan?.id ?? '' });
-  }, retryBudget);
+  }, pollOptions);
   await Promise.all(joining);
   for (const [index, key] of keys.entries()) {
-    const read = await vi.waitFor(() => keyValue.get({ key }), retryBudget);
+    const read = await vi.waitFor(() => keyValue.get({ key }), pollOptions);
     expect(read).toMatchObject({ state: 1, revision: revisions[index] });
     if (index % 3 > 0) continue;
-    const { revision = 0 } = await vi.waitFor(() => keyValue.put({ key, value }), retryBudget);
+    const { revision = 0 } = await vi.waitFor(() => keyValue.put({ key, value }), pollOptions);
     // The revision must be greater than any that the lost nodes could have issued.
     expect(revision / 2 ** 26).toBeGreaterThan(2 ** 18);
     revisions[index] = revision;
@@ -61,10 +61,10 @@ test('replaces two of three nodes and adds another while the keys of a partition
   await vi.waitFor(async () => {
     const { plan } = await service.planChange({ add: ['n6'] });
     await service.applyChange({ planId: plan?.id ?? '' });
-  }, retryBudget);
+  }, pollOptions);
   const { clients } = await sixth;
   await expect
-    .poll(async () => (await service.getClusterStatus({})).status?.change?.step ?? 0, retryBudget)
+    .poll(async () => (await service.getClusterStatus({})).status?.change?.step ?? 0, pollOptions)
     .toBe(0);
   for (const [index, key] of keys.entries())
     expect(await clients.keyValue.get({ key })).toMatchObject({ state: 1, revision: revisions[index] });
@@ -86,7 +86,7 @@ test('rejects writes until recovery after two of three nodes restart with empty 
   expect(failure).toMatchObject({ code: 14, detail: { reason: 1, writeOutcome: 1 } });
 
   const service = createClient(ClusterServiceDefinition, n1.channel);
-  await vi.waitFor(() => service.recoverCluster({ lost: [], confirm: 'test' }), retryBudget);
-  const { revision = 0 } = await vi.waitFor(() => n2.keyValue.put({ key, value }), retryBudget);
+  await vi.waitFor(() => service.recoverCluster({ lost: [], confirm: 'test' }), pollOptions);
+  const { revision = 0 } = await vi.waitFor(() => n2.keyValue.put({ key, value }), pollOptions);
   expect(revision / 2 ** 26).toBeGreaterThan(2 ** 18);
 });

@@ -11,7 +11,7 @@ import { clientsOf } from '../support/grpc/client-port.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kindred-log-reader-'));
 const processes: ChildProcess[] = [];
-const retryBudget = { timeout: 60_000, interval: 50 };
+const pollOptions = { timeout: 60_000, interval: 50 };
 
 afterEach(async () => {
   for (const child of processes.splice(0)) {
@@ -108,14 +108,14 @@ test.each([
   if (args[0] === 'server') args.push('--engine', 'memory');
   const child = reader.start([...args, ...warnOfTwo]);
   const ended = new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
-  await expect.poll(() => isReady(base + 200), retryBudget).toBe(true);
-  await expect.poll(() => reader.read(), retryBudget).toContain('is serving clients');
+  await expect.poll(() => isReady(base + 200), pollOptions).toBe(true);
+  await expect.poll(() => reader.read(), pollOptions).toContain('is serving clients');
 
   reader.leave();
   await putSiblings(base);
   expect(await isReady(base + 200)).toBe(true);
   reader.comeBack();
-  await expect.poll(() => reader.read(), retryBudget).toContain('a key has 2 siblings');
+  await expect.poll(() => reader.read(), pollOptions).toContain('a key has 2 siblings');
 
   reader.stall();
   // A closing terminal sends SIGHUP. A process without a terminal, as under nohup, must ignore it. Otherwise SIGTERM would count as
@@ -135,11 +135,11 @@ test('a node counts the log lines that its parent lost, and exits with a failure
   );
   processes.push(child);
   const ended = new Promise((resolve) => child.once('exit', resolve));
-  await expect.poll(() => isReady(base + 200), retryBudget).toBe(true);
+  await expect.poll(() => isReady(base + 200), pollOptions).toBe(true);
   child.send({ logLinesLost: 7 });
   const metrics = async (): Promise<string> =>
     await (await fetch(`http://127.0.0.1:${base + 200}/metrics`)).text();
-  await expect.poll(metrics, retryBudget).toContain('kindred_log_lines_lost_total 7\n');
+  await expect.poll(metrics, pollOptions).toContain('kindred_log_lines_lost_total 7\n');
   child.disconnect();
   expect(await ended).toBe(1);
 });

@@ -2,7 +2,7 @@
 
 import { expect, test, vi } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { MovingCluster, newPlace, newPlaces, retryBudget } from '../support/clusters/moving-cluster.ts';
+import { MovingCluster, newPlace, newPlaces, pollOptions } from '../support/clusters/moving-cluster.ts';
 
 const all = ['n1', 'n2', 'n3'];
 const value = { data: Buffer.from('paid'), contentType: '', metadata: {} };
@@ -16,12 +16,12 @@ async function changedCluster(settings: Record<string, string> = {}) {
   const places = await newPlaces();
   await cluster.startAll(places);
   await cluster.get('n1').cluster.createBucket({ name: key.bucket, settings });
-  await vi.waitFor(() => cluster.get('n1').keyValue.put({ key, value }), retryBudget);
+  await vi.waitFor(() => cluster.get('n1').keyValue.put({ key, value }), pollOptions);
   return { cluster, places };
 }
 
 async function expectKey(cluster: MovingCluster, through: string): Promise<void> {
-  const read = await vi.waitFor(() => cluster.get(through).keyValue.get({ key }), retryBudget);
+  const read = await vi.waitFor(() => cluster.get(through).keyValue.get({ key }), pollOptions);
   expect(read.versions).toMatchObject([{ body: { value: { data: value.data } } }]);
 }
 
@@ -64,7 +64,7 @@ test('a second process with the same node id is rejected and reported until the 
   const second = await cluster.start('n3', { ...places, n3 }, { directory: 'second' });
   const alarms = () => cluster.get('n1').node.snapshot.alarms.join();
   await expect
-    .poll(alarms, retryBudget)
+    .poll(alarms, pollOptions)
     .toContain(`two processes are running with node ID n3: the one at 127.0.0.1:${n3.peer_port} is rejected`);
   await cluster.connected(...all);
   expect(second.node.unreadyReason).toBeDefined();
@@ -73,7 +73,7 @@ test('a second process with the same node id is rejected and reported until the 
   await expect
     .poll(
       async () => (await cluster.get('n1').topology.getTopology({})).topology?.nodes[2]?.address,
-      retryBudget,
+      pollOptions,
     )
     .toBe(second.address);
   expect(alarms()).not.toContain('two processes');
@@ -88,7 +88,7 @@ test('a node of another cluster with the same id and node names is rejected', sl
   await cluster.stop('other');
   const other = await cluster.start('n3', { ...theirs, n1: ours.n1 }, { directory: 'other' });
   await expect
-    .poll(() => other.node.snapshot.alarms.join(), retryBudget)
+    .poll(() => other.node.snapshot.alarms.join(), pollOptions)
     .toContain('may belong to another cluster');
 });
 
@@ -163,6 +163,6 @@ test('after all directories were copied, errors and alarms name the command that
 
   await n1.cluster.recoverCluster({ confirm: 'shop' });
   await expectKey(cluster, 'n1');
-  await vi.waitFor(() => n1.cluster.createBucket({ name: 'carts' }), retryBudget);
-  await expect.poll(() => n1.node.snapshot.alarms, retryBudget).toEqual([]);
+  await vi.waitFor(() => n1.cluster.createBucket({ name: 'carts' }), pollOptions);
+  await expect.poll(() => n1.node.snapshot.alarms, pollOptions).toEqual([]);
 });

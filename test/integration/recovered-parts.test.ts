@@ -15,7 +15,7 @@ import { createLogger } from '../../src/observe/log.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
 const ports = { n1: 7501, n2: 7502 };
-const retryBudget = { timeout: 20_000, interval: 20 };
+const pollOptions = { timeout: 20_000, interval: 20 };
 
 /** Records the channel and port of each stream that closes. */
 class CountingNetwork extends MemoryNetwork {
@@ -78,7 +78,7 @@ async function start(network: CountingNetwork, id: Name, engine = new Controlled
 async function divided(): Promise<readonly [CountingNetwork, Started, Started]> {
   const network = new CountingNetwork({ env: systemEnv() });
   const [n1, n2] = [await start(network, 'n1'), await start(network, 'n2')];
-  await vi.waitUntil(() => n1.peers.isUp(nodeId('n2')) && n2.peers.isUp(nodeId('n1')), retryBudget);
+  await vi.waitUntil(() => n1.peers.isUp(nodeId('n2')) && n2.peers.isUp(nodeId('n1')), pollOptions);
   for (const port of Object.values(ports)) network.silence(port, true);
   return [network, n1, n2];
 }
@@ -88,7 +88,7 @@ async function recover({ reconfiguration }: Started, lost: Name): Promise<void> 
     const { administration } = reconfiguration;
     const outcome = await administration.recover({ lost: [nodeId(lost)], confirm: 'test' });
     expect(outcome).toMatchObject({ kind: 'recovered' });
-  }, retryBudget);
+  }, pollOptions);
 }
 
 /** Heals the network partition. With `anew`, also closes the existing streams. */
@@ -103,7 +103,7 @@ test('a running node stops when it learns that it was declared lost, and does no
   const [network, n1, n2] = await divided();
   await recover(n1, 'n2');
   mend(network);
-  await vi.waitUntil(() => n2.failures.length > 0, retryBudget);
+  await vi.waitUntil(() => n2.failures.length > 0, pollOptions);
   expect([n1.failures, n2.failures]).toEqual([[], ['left-behind']]);
   await n2.peers.stop();
   await expect(start(network, 'n2', await n2.engine.copy())).rejects.toMatchObject({ code: 'removed' });
@@ -111,10 +111,10 @@ test('a running node stops when it learns that it was declared lost, and does no
 
 /** Waits until n2 has requested the map from n1, and n1 has rejected several more handshakes. */
 async function rejectedAgain(network: CountingNetwork): Promise<void> {
-  await vi.waitUntil(() => network.ended.includes('joining 7501'), retryBudget);
+  await vi.waitUntil(() => network.ended.includes('joining 7501'), pollOptions);
   const rejections = (): number => network.ended.filter((end) => end === 'control 7501').length;
   const before = rejections();
-  await vi.waitUntil(() => rejections() > before + 1, retryBudget);
+  await vi.waitUntil(() => rejections() > before + 1, pollOptions);
 }
 
 test('a node that was declared lost does not rejoin empty if it cannot fetch the new map', async () => {
@@ -124,7 +124,7 @@ test('a node that was declared lost does not rejoin empty if it cannot fetch the
   mend(network, { anew: true });
   await rejectedAgain(network);
   network.tellsMaps = true;
-  await vi.waitUntil(() => n2.failures.length > 0, retryBudget);
+  await vi.waitUntil(() => n2.failures.length > 0, pollOptions);
   expect(n2.failures).toEqual(['left-behind']);
 });
 
@@ -136,7 +136,7 @@ test('a node that was declared lost does not rejoin empty if it is rejected agai
   mend(network, { anew: true });
   await rejectedAgain(network);
   n2.engine.release();
-  await vi.waitUntil(() => n2.failures.length > 0, retryBudget);
+  await vi.waitUntil(() => n2.failures.length > 0, pollOptions);
   expect(n2.failures).toEqual(['left-behind']);
 });
 
@@ -153,12 +153,12 @@ test('two sides that declared each other lost reject each other, keep running an
   mend(network);
   await vi.waitUntil(
     () => [n1, n2].every(({ logged }) => /handshake with n\d was rejected/.test(logged())),
-    retryBudget,
+    pollOptions,
   );
   network.ended.length = 0;
   // Wait until each node has rejected the other's handshake, and n1 has fetched the newer map.
   const heard = ['control 7501', 'control 7502', 'joining 7502'];
-  await vi.waitUntil(() => heard.every((end) => network.ended.includes(end)), retryBudget);
+  await vi.waitUntil(() => heard.every((end) => network.ended.includes(end)), pollOptions);
   expect([n1, n2].map(({ layout }) => layout.map)).toEqual(maps);
   expect([n1.failures, n2.failures]).toEqual([[], []]);
 });

@@ -40,10 +40,10 @@ test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as con
       lines.push(line);
     };
     const figures = await campaign.run({ ...size, nodes: 3, engine: 'lsm', rounds: 1, seed: 1, say });
-    const told = `${lines.join('\n')}\n${figureTable(campaign.name, figures)}`;
+    const reported = `${lines.join('\n')}\n${figureTable(campaign.name, figures)}`;
     expect(
       figures.filter(({ kept }) => !kept),
-      told,
+      reported,
     ).toEqual([]);
   },
 );

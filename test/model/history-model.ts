@@ -195,7 +195,7 @@ class HistoryModel {
     const writtenAt = made?.writtenAt ?? 0;
     const specified = { request: write, past, named: past, recorded: past, sight: write, order, writtenAt };
     const sets = specification.write(local, specified, { remembered: 0, isOld: false });
-    replicas.tell(`n${node.index} creates write ${write} = ${dotText(dot)}, having seen ${setText(past)}`);
+    replicas.notify(`n${node.index} creates write ${write} = ${dotText(dot)}, having seen ${setText(past)}`);
     if (isFallback) {
       const state = replicas.stateOf(record, sets);
       for (const to of primaries) node.hints.push({ to, state });

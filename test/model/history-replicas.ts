@@ -84,13 +84,13 @@ export class HistoryReplicas {
     }));
   }
 
-  tell(line: string): void {
+  notify(line: string): void {
     this.#trace?.(`${this.nowMs} ${line}`);
   }
 
   report(violation: string): void {
     this.violation ??= violation;
-    this.tell(`VIOLATION ${violation}`);
+    this.notify(`VIOLATION ${violation}`);
   }
 
   writeOf(dot: Dot): number {
@@ -128,7 +128,7 @@ export class HistoryReplicas {
     const merged = receiveRecord(state.record, incoming.record, this.policy, this.own(node));
     const sets = state.record === undefined ? incoming : this.specification.merge(state, incoming);
     this.store(node, merged, sets);
-    this.tell(`n${node.index} receives ${setText(incoming.held)}, holds ${setText(sets.held)}`);
+    this.notify(`n${node.index} receives ${setText(incoming.held)}, holds ${setText(sets.held)}`);
   }
 
   /** Syncs the records of two nodes. The fallback node shares only other keys with the replicas. */
@@ -211,7 +211,7 @@ export class HistoryReplicas {
     const closed = this.#rules.close(record, completeTo);
     if (closed !== record) {
       this.closed++;
-      this.tell(`n${node.index} compacts epochs: ${closed.clock.map(dotText).join(' ')}`);
+      this.notify(`n${node.index} compacts epochs: ${closed.clock.map(dotText).join(' ')}`);
     }
     return closed;
   }
@@ -223,7 +223,7 @@ export class HistoryReplicas {
   // ---- Faults ----
 
   crashNode(node: Node): void {
-    this.tell(`n${node.index} crashes and holds ${setText(node.stored.held)}`);
+    this.notify(`n${node.index} crashes and holds ${setText(node.stored.held)}`);
     node.state = node.stored;
     node.epochFloor = node.epoch + 1;
     this.#restart(node);
@@ -231,7 +231,7 @@ export class HistoryReplicas {
 
   /** If `isGivenUp` is true, a different node replaces this one. */
   loseDisk(node: Node, isGivenUp: boolean): void {
-    this.tell(`n${node.index} loses its disk`);
+    this.notify(`n${node.index} loses its disk`);
     if (isGivenUp) this.#lost.push(node.replica);
     node.replica = ++this.#ids;
     node.epoch = 0;

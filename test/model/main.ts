@@ -126,20 +126,20 @@ async function runAll(plan: Omit<Share, 'first'>): Promise<number | undefined> {
   return failedRun;
 }
 
-function work({ model, seed, runs, jobs, first, bug }: Share, tell: (report: Report) => void): void {
+function work({ model, seed, runs, jobs, first, bug }: Share, notify: (report: Report) => void): void {
   const { play } = modelOf(model);
   let untold = 0;
   for (let run = first; run < runs; run += jobs) {
     if (play(seed + run, bug) !== undefined) {
-      tell({ kind: 'violation', run });
+      notify({ kind: 'violation', run });
       return;
     }
     if (++untold === runsPerReport) {
-      tell({ kind: 'progress', runs: untold });
+      notify({ kind: 'progress', runs: untold });
       untold = 0;
     }
   }
-  tell({ kind: 'done' });
+  notify({ kind: 'done' });
 }
 
 /** The name must already be validated. */

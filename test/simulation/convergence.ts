@@ -39,7 +39,7 @@ const quorumReaders = 2;
 /** Anti-entropy runs continuously, so a large cluster with slow links is rarely idle. */
 const quietWithinMs = 60_000;
 /** The interval between convergence checks. */
-const lookMs = 20;
+const pollMs = 20;
 
 export class Convergence {
   readonly #deps: ConvergenceDependencies;
@@ -67,7 +67,7 @@ export class Convergence {
     // Let the messages that were in flight during the faults arrive before the reads start.
     const settledMs = time.nowMs + onTheWireMs;
     await time.until(() => time.nowMs >= settledMs && cluster.isQuiet, boundMs, 'calls in flight finish');
-    const differing = time.seldom(lookMs, () => cluster.differing(keys));
+    const differing = time.seldom(pollMs, () => cluster.differing(keys));
     await time.until(
       () => differing() === undefined && cluster.isQuiet,
       boundMs,
@@ -82,7 +82,7 @@ export class Convergence {
       'all nodes become idle',
     );
     if (membersChange) {
-      const misplaced = time.seldom(lookMs, () => cluster.misplaced);
+      const misplaced = time.seldom(pollMs, () => cluster.misplaced);
       await time.until(() => misplaced() === undefined, boundMs, 'only replicas hold records', misplaced);
     }
     const workBefore = cluster.work;

@@ -89,14 +89,14 @@ async function death(victim: string, how: 'process' | 'power', ground: TrialClus
 async function separation(a: string, b: string, ground: TrialCluster): Promise<void> {
   const untilMs = ground.nowMs() + separatedMs;
   ground.separate(a, b, true);
-  const look = (): boolean => {
+  const poll = (): boolean => {
     accuse(
       ground.assessments().filter(({ state }) => state === 'failed'),
       ground,
     );
     return ground.nowMs() > untilMs;
   };
-  await ground.until(look, untilMs + 1_000, 'a trial ends');
+  await ground.until(poll, untilMs + 1_000, 'a trial ends');
   ground.separate(a, b, false);
 }
 

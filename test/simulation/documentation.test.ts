@@ -96,13 +96,13 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 test.each(examples)('$flags', { tags: 'slow' }, async ({ flags, lines }) => {
   const { output, exitCode } = await simulate(flags);
   expect(exitCode).toBe(flags.includes('--broken') ? 1 : 0);
-  const told = output.split('\n').map(withoutNumbers);
-  const isTold = flags.includes('--seed')
+  const reported = output.split('\n').map(withoutNumbers);
+  const isReported = flags.includes('--seed')
     ? (line: string) => /^(FAILED|Smaller:| {2}(again|trace|chart|shrink)) |^VIOLATION/.test(line)
     : (line: string) => line !== '...';
   let from = 0;
-  for (const line of lines.filter(isTold)) {
-    const at = told.indexOf(withoutNumbers(line), from);
+  for (const line of lines.filter(isReported)) {
+    const at = reported.indexOf(withoutNumbers(line), from);
     expect(at, `the documented line is missing: ${line}\nActual output:\n${output}`).toBeGreaterThanOrEqual(
       0,
     );

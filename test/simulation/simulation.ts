@@ -51,7 +51,7 @@ const silenceOfFaultsMs = 10_000;
 const settleMs = 1_500;
 
 /** The interval between convergence checks. */
-const lookMs = 20;
+const pollMs = 20;
 /** The interval between checks of the failure detectors. */
 const checkMs = 250;
 
@@ -217,7 +217,7 @@ class Simulation {
         random: this.#world.randomFor(`operator ${plan.name}`),
         connections: this.#cluster.connections(plan.name, this.#clientOwner),
         turnOn: (node) => this.#cluster.turnOn(node),
-        tell: (text) =>
+        notify: (text) =>
           this.#world.trace?.add({ atMicros: this.#scheduler.nowMicros, kind: 'process', at: '', text }),
       });
       this.#operators.push(operator);
@@ -325,7 +325,7 @@ class Simulation {
     return {
       nodes: this.#plan.nodes,
       nowMs: () => this.#time.nowMs,
-      assessments: this.#time.seldom(lookMs, () => cluster.assessments()),
+      assessments: this.#time.seldom(pollMs, () => cluster.assessments()),
       kill: (node, how) => cluster.kill(node, how),
       start: (node) => cluster.start(node),
       separate: (a, b, on) => cluster.separate(a, b, on),
@@ -346,7 +346,7 @@ class Simulation {
   #watchAssessments(): () => void {
     let over = false;
     const ground = this.#trialGround();
-    const look = (): void => {
+    const poll = (): void => {
       if (over) return;
       // A connection silenced by a fault may look up until its timeout, and failed right after.
       const isOfFaults =
@@ -360,10 +360,10 @@ class Simulation {
         this.#scheduler.nowMicros + checkMs * 1000,
         this.#clientOwner,
         eventKind.client,
-        look,
+        poll,
       );
     };
-    look();
+    poll();
     return () => {
       over = true;
     };

@@ -46,22 +46,22 @@ test('adopts a new storage format once every node supports it, and then rejects 
   );
   const lastMs = 2_000 * nodes.length;
   const back: FaultPlan = { id: 99, atMs: lastMs + 4_000, kind: 'restart', node: 'n1', downMs: 100 };
-  const told: { readonly atMs: number; readonly at: string; readonly text: string }[] = [];
+  const reported: { readonly atMs: number; readonly at: string; readonly text: string }[] = [];
   const { violations, crash } = await runSeed(
     { ...plan, profile: 'mixed', trial: undefined, faults: [...restarts, back] },
     {
-      trace: { add: ({ atMicros, at, text }) => told.push({ atMs: atMicros / 1_000, at, text }) },
+      trace: { add: ({ atMicros, at, text }) => reported.push({ atMs: atMicros / 1_000, at, text }) },
       // The third start is a downgrade, which rejects the data. The node is then upgraded again.
       programOf: (_, life) => (life === 1 || life === 3 ? thisRelease : nextRelease),
     },
   );
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
-  const taken = told.filter(({ text }) =>
+  const taken = reported.filter(({ text }) =>
     text.includes(`upgrading the store to storage format ${nextFormat}`),
   );
   expect(new Set(taken.map(({ at }) => at))).toEqual(new Set(nodes));
   for (const { atMs } of taken) expect(atMs).toBeGreaterThan(lastMs);
-  const rejected = told.filter(
+  const rejected = reported.filter(
     ({ text }) => text.includes('could not start: ') && text.includes(`has storage format ${nextFormat}`),
   );
   expect(rejected.map(({ at }) => at)).toEqual(['n1']);
@@ -83,23 +83,23 @@ test('a node that was down can return on its old release after its peers have up
       }),
     ),
   ];
-  const told: string[] = [];
+  const reported: string[] = [];
   const { violations, crash } = await runSeed(
     { ...plan, profile: 'mixed', trial: undefined, faults },
     {
-      trace: { add: ({ at, text }) => told.push(`${at} ${text}`) },
+      trace: { add: ({ at, text }) => reported.push(`${at} ${text}`) },
       programOf: (node, life) => (life === 1 || (node === first && life === 3) ? thisRelease : nextRelease),
     },
   );
   expect(
-    told.filter(
+    reported.filter(
       (text) =>
         text.includes(`upgrading the store to storage format ${nextFormat}`) ||
         /handshake with \S+ was rejected/.test(text),
     ),
   ).toEqual([]);
   expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
-  expect(told.filter((text) => text.includes('starts, life 3'))).toHaveLength(1);
+  expect(reported.filter((text) => text.includes('starts, life 3'))).toHaveLength(1);
 });
 
 /** Untagged commits that also count as releases. They read storage formats up to 2 and 3. */
@@ -127,17 +127,17 @@ test.each([releaseCommits['0.1.0'], ...releasedFromMain])(
     // The first node is rolled back once during the upgrade.
     faults.push({ id: 99, atMs: 6_000, kind: 'restart', node: 'n1', downMs: 100 });
     faults.push({ id: 100, atMs: 8_000, kind: 'restart', node: 'n1', downMs: 100 });
-    const told: { readonly atMs: number; readonly at: string; readonly text: string }[] = [];
+    const reported: { readonly atMs: number; readonly at: string; readonly text: string }[] = [];
     const { violations, crash, counts } = await runSeed(
       { ...plan, faults, repair: { comparisonMs: 500, closingGraceMs: 1_000 } },
       {
-        trace: { add: ({ atMicros, at, text }) => told.push({ atMs: atMicros / 1_000, at, text }) },
+        trace: { add: ({ atMicros, at, text }) => reported.push({ atMs: atMicros / 1_000, at, text }) },
         programOf: (node, life) => (life === 1 || (node === 'n1' && life === 3) ? earlier : thisRelease),
       },
     );
     expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
     // Earlier releases log the second wording.
-    const taken = told.filter(({ text }) => /(upgrading the store to|takes) storage format/.test(text));
+    const taken = reported.filter(({ text }) => /(upgrading the store to|takes) storage format/.test(text));
     expect(new Set(taken.map(({ at }) => at))).toEqual(new Set(nodes));
     for (const { atMs, text } of taken) {
       expect(text).toContain(`upgrading the store to storage format ${closedEpochsFormat}`);

@@ -28,7 +28,7 @@ const knownWithinMs = 40_000;
 /** Watch calls, and the peer requests behind them, end on their own within this time. */
 const stoppedWithinMs = 20_000;
 /** The interval between checks of the watchers' state. */
-const lookMs = 100;
+const pollMs = 100;
 
 export class Watchers {
   readonly #deps: WatchersDependencies;
@@ -80,10 +80,10 @@ export class Watchers {
     this.start(true);
     const heldOf = ({ bucket, key }: KeyName) => cluster.observed(bucket, key).replicas[0]?.versions ?? [];
     const boundMs = time.nowMs + knownWithinMs;
-    const isKnown = time.seldom(lookMs, () =>
+    const isKnown = time.seldom(pollMs, () =>
       this.#watchers.every((watcher) => watcher.difference(heldOf) === undefined),
     );
-    await time.until(() => isKnown() || time.nowMs >= boundMs, boundMs + lookMs, 'time passes');
+    await time.until(() => isKnown() || time.nowMs >= boundMs, boundMs + pollMs, 'time passes');
     for (const { difference, watched } of this.#watchers.map((watcher) => ({
       difference: watcher.difference(heldOf),
       watched: watcher.watched,

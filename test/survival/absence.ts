@@ -84,10 +84,10 @@ async function absence(
 }
 
 function progress(say: (line: string) => void, count: number): (written: number) => void {
-  let told = 0;
+  let reported = 0;
   return (written) => {
-    if (written < told + count / 4) return;
-    told = written;
+    if (written < reported + count / 4) return;
+    reported = written;
     say(`${written} of ${count} written`);
   };
 }

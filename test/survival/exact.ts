@@ -95,14 +95,14 @@ async function measureSpeed(
   await waitFor('the counter increases', 60_000, async () => (await counted(cluster)) > 0);
   // Allow time for JIT compilation.
   await pause(calmMs);
-  const look = async () => ({
+  const poll = async () => ({
     ms: performance.now(),
     value: await counted(cluster),
     used: processorSeconds(cluster.nodes, clients),
   });
-  const from = await look();
+  const from = await poll();
   await pause(calmMs);
-  const to = await look();
+  const to = await poll();
   const seconds = (to.ms - from.ms) / 1000;
   const used = new Map([...to.used].map(([who, all]) => [who, all - (from.used.get(who) ?? 0)]));
   const usedInAll = [...used.values()].reduce((sum, each) => sum + each, 0);

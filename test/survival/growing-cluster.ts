@@ -17,7 +17,7 @@ import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { type SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
-const lookMs = 200;
+const pollMs = 200;
 const askMs = 5_000;
 const changeMsMax = 1_800_000;
 const processMsMax = 120_000;
@@ -193,7 +193,7 @@ async function watched(
   const records = new Map<string, number>();
   const fromMs = epochMs();
   let bothMs = 0;
-  let told = '';
+  let reported = '';
   let lookedMs = fromMs;
   for (;;) {
     const status = await statusOf(through).catch(() => undefined);
@@ -201,8 +201,8 @@ async function watched(
     for (const { id, progress } of status?.members ?? [])
       records.set(id, Math.max(records.get(id) ?? 0, progress?.records ?? 0));
     const waits = `map ${status?.mapNumber} is waiting for ${status?.waitsFor.join('; ')}`;
-    if (status !== undefined && status.waitsFor.length > 0 && waits !== told) say(waits);
-    told = waits;
+    if (status !== undefined && status.waitsFor.length > 0 && waits !== reported) say(waits);
+    reported = waits;
     if (status?.change?.step === ChangeStep.CHANGE_STEP_BOTH) bothMs += nowMs - lookedMs;
     if (
       status !== undefined &&
@@ -223,6 +223,6 @@ async function watched(
       );
     }
     lookedMs = nowMs;
-    await pause(lookMs);
+    await pause(pollMs);
   }
 }

@@ -41,11 +41,11 @@ export async function startLinearizable(options: SurvivalClusterOptions): Promis
 export async function suffer(
   cluster: SurvivalCluster,
   { fault, number, ms }: { readonly fault: NodeFault; readonly number: number; readonly ms: number },
-  look: () => void = () => {},
+  poll: () => void = () => {},
 ): Promise<void> {
   const end = await begin(cluster, fault, number);
   await pause(ms);
-  look();
+  poll();
   await end();
   await cluster.node(number).ready(upWithinMs);
   await cluster.allUp(upWithinMs);

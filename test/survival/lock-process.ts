@@ -14,19 +14,19 @@ const [bucket = '', ttlMs, ...endpoints] = process.argv.slice(2);
 const client = new Client(endpoints);
 process.once('disconnect', () => process.exit());
 for (;;) {
-  await tell({ kind: 'ready' });
+  await notify({ kind: 'ready' });
   try {
     await using held = await client.lock(bucket, 'lock', { ttlMs: Number(ttlMs) });
-    await tell({ kind: 'taken', token: held.token });
-    await tell({ kind: 'write', token: held.token });
+    await notify({ kind: 'taken', token: held.token });
+    await notify({ kind: 'write', token: held.token });
   } catch (error) {
     // On a busy machine, a response can take longer than the lock's TTL. The client then retries.
     if (!(error instanceof KindredError)) throw error;
-    await tell({ kind: 'failed', why: error.message });
+    await notify({ kind: 'failed', why: error.message });
   }
 }
 
-async function tell(message: LockMessage): Promise<void> {
+async function notify(message: LockMessage): Promise<void> {
   const responded = once(process, 'message');
   process.send?.(message);
   await responded;

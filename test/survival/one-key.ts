@@ -19,7 +19,7 @@ export const oneKey: Campaign = {
     const settings = ['hints.bytes_max=0', 'reads.repair_chance=0', 'anti_entropy.interval_ms=5000'];
     await using cluster = await SurvivalCluster.start({ nodes, engine, settings });
     const startedMs = performance.now();
-    let told = 0;
+    let reported = 0;
     await bulkWrite({
       through: cluster.nodes,
       keys: numbered(count),
@@ -27,8 +27,8 @@ export const oneKey: Campaign = {
       level: ConsistencyLevel.CONSISTENCY_LEVEL_ALL,
       buffered: true,
       onProgress(written) {
-        if (written < told + count / 10) return;
-        told = written;
+        if (written < reported + count / 10) return;
+        reported = written;
         say(`${written} of ${count} written after ${Math.round((performance.now() - startedMs) / 1000)} s`);
       },
     });

@@ -53,13 +53,13 @@ async function isInSync(nodes: readonly RealNode[], key: Buffer, index: number):
 
 async function each(
   keys: readonly Buffer[],
-  look: (key: Buffer, index: number) => Promise<void>,
+  poll: (key: Buffer, index: number) => Promise<void>,
 ): Promise<void> {
   let next = 0;
   const work = async (): Promise<void> => {
     while (next < keys.length) {
       const index = next++;
-      await look(keys[index] as Buffer, index);
+      await poll(keys[index] as Buffer, index);
     }
   };
   await Promise.all(Array.from({ length: atOnce }, work));

@@ -72,12 +72,12 @@ export const watch: Campaign = {
       keys: namesOf(forgotten, forgotten, longKeyBytes),
       makeValue: makeChange,
     });
-    const told = follower.changes;
+    const reported = follower.changes;
     await follower.followAll(third);
     return [
       shown('time disconnected', awaySeconds, 's'),
       shown('changes while disconnected', changes),
-      atLeast('changes received after resuming', told - away, changes / 4, ''),
+      atLeast('changes received after resuming', reported - away, changes / 4, ''),
       shown('time to catch up', goneOn, 's', 1),
       atMost('gaps', gaps, 0, '', 0),
       atMost('keys that differ from a scan', different, 0, '', 0),

@@ -181,7 +181,7 @@ export class HistoryRecorder {
       },
     };
     this.#begin(attempt);
-    if (this.#trace !== undefined) this.#tell(attempt, beginningOf(attempt));
+    if (this.#trace !== undefined) this.#notify(attempt, beginningOf(attempt));
     return attempt;
   }
 
@@ -197,7 +197,7 @@ export class HistoryRecorder {
     this.#begin(attempt);
     if (this.#trace !== undefined) {
       const least = attempt.minContext === undefined ? '' : ' with min_context';
-      this.#tell(attempt, `reads at ${attempt.level}${least}`);
+      this.#notify(attempt, `reads at ${attempt.level}${least}`);
     }
     return attempt;
   }
@@ -223,7 +223,7 @@ export class HistoryRecorder {
     };
     if (this.#trace !== undefined) {
       const made = dot ?? (report === undefined ? 'nothing to touch' : 'a version with an unknown dot');
-      this.#tell(attempt, `done: ${made}${report?.replayed === true ? ' (replayed)' : ''}`);
+      this.#notify(attempt, `done: ${made}${report?.replayed === true ? ' (replayed)' : ''}`);
     }
     this.#onWriteDone?.(attempt);
     return held;
@@ -241,7 +241,7 @@ export class HistoryRecorder {
           safeToRetry: detail?.safeToRetry ?? false,
           message,
         };
-    if (this.#trace !== undefined) this.#tell(attempt, `${attempt.outcome.kind}: ${code} ${message}`);
+    if (this.#trace !== undefined) this.#notify(attempt, `${attempt.outcome.kind}: ${code} ${message}`);
   }
 
   readResponded(attempt: ReadAttempt, response: GetResponse): HeldContext {
@@ -260,7 +260,7 @@ export class HistoryRecorder {
     };
     if (this.#trace !== undefined) {
       const values = attempt.outcome.versions.map(({ value }) => value ?? 'deleted');
-      this.#tell(attempt, values.length === 0 ? 'finds nothing' : `finds ${values.join(', ')}`);
+      this.#notify(attempt, values.length === 0 ? 'finds nothing' : `finds ${values.join(', ')}`);
     }
     return held;
   }
@@ -268,7 +268,7 @@ export class HistoryRecorder {
   readFailed(attempt: ReadAttempt, { code, message, detail }: CallFailure): void {
     this.#end(attempt);
     attempt.outcome = { kind: 'failed', code, reason: detail?.reason, message };
-    if (this.#trace !== undefined) this.#tell(attempt, `failed: ${code} ${message}`);
+    if (this.#trace !== undefined) this.#notify(attempt, `failed: ${code} ${message}`);
   }
 
   #keyLog({ bucket, key }: KeyName): KeyLog {
@@ -293,7 +293,7 @@ export class HistoryRecorder {
     attempt.returnedMs = this.#clock.monotonicMs();
   }
 
-  #tell(attempt: Attempt, text: string): void {
+  #notify(attempt: Attempt, text: string): void {
     this.#trace?.add({
       atMicros: Math.round(this.#clock.monotonicMs() * 1000),
       kind: 'client',

@@ -4,14 +4,14 @@ import type { AuditLog } from '../../access/audit-log.ts';
 import type { Call, Service } from '../../grpc-server/service.ts';
 
 /** Calls that require one of these verbs are audited. `delete` covers only range deletions. A Delete is audited as a write. */
-const told: ReadonlySet<string> = new Set(['operate', 'administer', 'delete']);
+const auditedPermissions: ReadonlySet<string> = new Set(['operate', 'administer', 'delete']);
 
-export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefined): Service {
+export function audited(service: Service, audit: Pick<AuditLog, 'record'> | undefined): Service {
   if (audit === undefined) return service;
   const handlers = Object.entries(service.handlers).map(([name, handle]) => {
     const permission = service.permissions[name];
     const method = service.definition.methods[name];
-    if (typeof permission !== 'object' || !told.has(permission.verb) || method === undefined)
+    if (typeof permission !== 'object' || !auditedPermissions.has(permission.verb) || method === undefined)
       return [name, handle];
     const auditedHandler = async (request: unknown, call: Call): Promise<unknown> => {
       const identity = call.rights?.describe().identity ?? '';
@@ -23,10 +23,10 @@ export function audited(service: Service, audit: Pick<AuditLog, 'tell'> | undefi
       } as const;
       try {
         const response = await handle(request, call);
-        audit.tell({ ...event, outcome: 'done' });
+        audit.record({ ...event, outcome: 'done' });
         return response;
       } catch (error) {
-        audit.tell({ ...event, outcome: 'failed' });
+        audit.record({ ...event, outcome: 'failed' });
         throw error;
       }
     };

@@ -16,17 +16,22 @@ type Settings = Readonly<Record<string, string>>;
 const fixed = ['name', 'conflict_policy'];
 
 /** The node's size limits. They cap a bucket's settings, because the maximum record size grows with the replication factor. */
-export interface CarriedBytes {
+export interface MessageSizeLimits {
   readonly frameBytesMax: number;
   readonly recordBytesMax: number;
 }
 
 /** Returns a bucket with all defaults filled in. Throws OperationError. */
-export function newBucket(map: ClusterMap, name: string, settings: Settings, carried: CarriedBytes): Bucket {
+export function newBucket(
+  map: ClusterMap,
+  name: string,
+  settings: Settings,
+  sizeLimits: MessageSizeLimits,
+): Bucket {
   checkBucketName(name, 'name');
   if ('name' in settings)
     throw invalid('settings', 'must not contain "name"; use the request\'s name field instead');
-  return checkedBucket(map, { name, ...readSettings(settings) }, carried);
+  return checkedBucket(map, { name, ...readSettings(settings) }, sizeLimits);
 }
 
 /** Returns only the settings named in the request, so that concurrent changes to other settings survive. Throws OperationError. */
@@ -34,7 +39,7 @@ export function newSettings(
   map: ClusterMap,
   bucket: Bucket,
   settings: Settings,
-  carried: CarriedBytes,
+  sizeLimits: MessageSizeLimits,
 ): BucketSettings {
   const kept = Object.keys(settings).find((field) => fixed.includes(field));
   if (kept !== undefined) throw invalid('settings', `${kept} cannot be changed; create a new bucket instead`);
@@ -42,13 +47,13 @@ export function newSettings(
   const { replication: copies = map.replication, ...read } = readSettings(settings);
   // Most settings apply immediately, but a new replication factor applies only after the keys have been copied. The other settings
   // must therefore be valid with both the old and the new factor.
-  const changed = checkedBucket(map, { ...written, ...read }, carried);
+  const changed = checkedBucket(map, { ...written, ...read }, sizeLimits);
   const isNamed = (field: string): boolean => field.replace(/[A-Z]/g, '_$&').toLowerCase() in read;
   const rest: BucketSettings = Object.fromEntries(
     Object.entries(changed).filter(([field]) => isNamed(field)),
   );
   if (!('replication' in settings)) return rest;
-  const { replication } = checkedBucket(map, { ...written, ...read, replication: copies }, carried);
+  const { replication } = checkedBucket(map, { ...written, ...read, replication: copies }, sizeLimits);
   return { ...rest, replication };
 }
 
@@ -68,7 +73,7 @@ function readSettings(settings: Settings): Readonly<Record<string, unknown>> {
 function checkedBucket(
   map: ClusterMap,
   written: Readonly<Record<string, unknown>>,
-  { frameBytesMax, recordBytesMax }: CarriedBytes,
+  { frameBytesMax, recordBytesMax }: MessageSizeLimits,
 ): Bucket {
   const { present, change } = map;
   const { members } = change === undefined || change.step === 'tidy' ? present : change.other;

@@ -31,18 +31,18 @@ import type {
 } from '../../reconfiguration/admin/administration.ts';
 import { namedBucket } from '../key-value/named-key.ts';
 import { accepted } from './accepted-change.ts';
-import { type CarriedBytes, newBucket, newSettings } from './bucket-changes.ts';
+import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
 
 export interface ClusterDependencies {
   readonly administration: Administration;
-  readonly carried: CarriedBytes;
+  readonly sizeLimits: MessageSizeLimits;
   readonly layout: Pick<
     ClusterLayout,
     'map' | 'buckets' | 'partitions' | 'replication' | 'placementFor' | 'heldPartitions'
   >;
 }
 
-export function clusterService({ administration, carried, layout }: ClusterDependencies): Service {
+export function clusterService({ administration, sizeLimits, layout }: ClusterDependencies): Service {
   return service(
     ClusterServiceDefinition,
     {
@@ -73,12 +73,12 @@ export function clusterService({ administration, carried, layout }: ClusterDepen
         return { status: await statusMessage(administration, layout) };
       },
       async createBucket({ name, settings }) {
-        const bucket = newBucket(layout.map, name, settings, carried);
+        const bucket = newBucket(layout.map, name, settings, sizeLimits);
         return { mapNumber: (await accepted(administration.createBucket(bucket))).map.number };
       },
       async updateBucket({ name, settings }) {
         const present = namedBucket(name, layout.buckets, 'name');
-        const changed = newSettings(layout.map, present, settings, carried);
+        const changed = newSettings(layout.map, present, settings, sizeLimits);
         const { map } = await accepted(administration.updateBucket(present.name, changed));
         const isCopied = changedCopies(map).some((bucket) => bucket.name === present.name);
         return { mapNumber: map.number, isCopied: isCopied && map.change?.step !== 'tidy' };

@@ -31,9 +31,9 @@ import { getWriteOutcome } from './write-outcome.ts';
 /** The operations allowed in a batch: the fields of `Mutation`. */
 const mutations: OperationTable<MutationName> = { put, delete: deletion, update };
 /** The operations that can be pipelined or forwarded to another node: the fields of `Operation`. */
-const carried: OperationTable<ForwardedName> = { get, ...mutations, touch };
+const forwardedTable: OperationTable<ForwardedName> = { get, ...mutations, touch };
 /** All operations. Each has its own RPC. */
-const operations: OperationTable<OperationName> = { ...carried, getWriteOutcome };
+const operations: OperationTable<OperationName> = { ...forwardedTable, getWriteOutcome };
 
 export interface KeyValueOptions extends DeadlineOptions {
   readonly limits: OperationDependencies['limits'] & Pick<LimitConfig, 'batchItemsMax' | 'batchBytesMax'>;
@@ -74,7 +74,7 @@ export function keyValueService(
   const { env, admission } = dependencies;
   const { limits, pipelineOperationsMax } = options;
   const node = { ...dependencies, limits };
-  const forwardedOperations = new ForwardedOperations(carried, node);
+  const forwardedOperations = new ForwardedOperations(forwardedTable, node);
   const writes = Object.values(operations).filter(({ kind }) => kind === 'write');
   return {
     operations: forwardedOperations,

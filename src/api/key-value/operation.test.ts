@@ -57,8 +57,8 @@ test('rejects an automatic gRPC retry of a write without a request ID', async ()
 });
 
 test('the audit log truncates the oversized key of a rejected write', async () => {
-  const told: AuditEvent[] = [];
-  const audited = await startClientPort({ audit: { writes: true, tell: (event) => told.push(event) } });
+  const reported: AuditEvent[] = [];
+  const audited = await startClientPort({ audit: { writes: true, record: (event) => reported.push(event) } });
   const { channel, keyValue } = clientsOf(audited.address);
   onTestFinished(async () => {
     channel.close();
@@ -74,23 +74,23 @@ test('the audit log truncates the oversized key of a rejected write', async () =
     code: 'INVALID_ARGUMENT',
   };
   const whole = { bucket: 'default', key: Buffer.from(key.key).toString(), code: 'OK' };
-  expect(told).toEqual([
+  expect(reported).toEqual([
     { ...write, ...cut },
     { ...write, ...whole },
   ]);
 });
 
 test('the audit log includes the group of a key', async () => {
-  const told: AuditEvent[] = [];
-  const audit = { writes: true, tell: (event: AuditEvent) => told.push(event) };
+  const reported: AuditEvent[] = [];
+  const audit = { writes: true, record: (event: AuditEvent) => reported.push(event) };
   const grouped = { bucket: '', group: Buffer.from('visits/ann'), groupKey: Buffer.from('monday') };
   await execute(put, putOf(grouped), how, { ...port.keyValue.node, audit });
   await execute(put, putOf({ key: key.key, group: Buffer.alloc(0) }), how, { ...port.keyValue.node, audit });
-  expect(told).toMatchObject([
+  expect(reported).toMatchObject([
     { group: 'visits/ann', key: 'monday' },
     { key: Buffer.from(key.key).toString() },
   ]);
-  expect(told[1]).not.toHaveProperty('group');
+  expect(reported[1]).not.toHaveProperty('group');
 });
 
 test('only a valid grouped key enables key groups in the cluster', async () => {

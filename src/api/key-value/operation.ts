@@ -137,7 +137,7 @@ export interface OperationDependencies {
   /** Tracks the busiest keys and callers. */
   readonly hotSpots?: HotSpots | undefined;
   /** Records writes if write auditing is enabled. */
-  readonly audit?: Pick<AuditLog, 'tell' | 'writes'> | undefined;
+  readonly audit?: Pick<AuditLog, 'record' | 'writes'> | undefined;
 }
 
 /** Runs a unary request. Rejects only with StatusError. */
@@ -348,7 +348,7 @@ export class OperationRun<Name extends OperationName> {
     const method = KeyValueServiceDefinition.methods[this.#operation.name].name;
     const seconds = (env.clock.monotonicMs() - this.#startedMs) / 1000;
     metrics.requestEnded(method, this.#key?.bucket.name ?? '', this.#level, code, reason, seconds);
-    if (this.node.audit?.writes === true) this.#tell(method, code);
+    if (this.node.audit?.writes === true) this.#notify(method, code);
     const { call } = this.how;
     if (call !== undefined && this.#key !== undefined && this.node.hotSpots?.isNext() === true)
       this.#sample(this.node.hotSpots, this.#key, call);
@@ -361,7 +361,7 @@ export class OperationRun<Name extends OperationName> {
     hotSpots.add(nameOf(recordKey), use, caller, this.node.env.clock.monotonicMs());
   }
 
-  #tell(method: string, code: string): void {
+  #notify(method: string, code: string): void {
     // Only the node that received the client's call logs the write.
     if (this.#operation.kind !== 'write' || this.how.caller.kind === 'node') return;
     const identity = this.#rights?.describe().identity ?? '';
@@ -373,7 +373,7 @@ export class OperationRun<Name extends OperationName> {
     const hasGroup = group !== undefined && group.length > 0;
     const key = text(hasGroup ? groupKey : plainKey, this.node.limits.keyBytesMax);
     const where = hasGroup ? { bucket, group: text(group, groupLengthMax) } : { bucket };
-    this.node.audit?.tell({ event: 'write', method, identity, ...where, key, code });
+    this.node.audit?.record({ event: 'write', method, identity, ...where, key, code });
   }
 }
 

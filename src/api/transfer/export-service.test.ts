@@ -25,11 +25,11 @@ test.each([
 ])(
   'an export (client disconnected: %s) is counted as %s and audited as %s',
   async (cancelled, code, outcome) => {
-    const told: unknown[] = [];
+    const reported: unknown[] = [];
     const dependencies = {
       ...ofNothing,
-      metrics: { requestEnded: (...ended: unknown[]) => void told.push(ended[3]) },
-      audit: { tell: (event: { readonly outcome?: unknown }) => void told.push(event.outcome) },
+      metrics: { requestEnded: (...ended: unknown[]) => void reported.push(ended[3]) },
+      audit: { notify: (event: { readonly outcome?: unknown }) => void reported.push(event.outcome) },
     } as unknown as ScanningNode;
     const call = {
       cancelled,
@@ -37,7 +37,7 @@ test.each([
       send: () => undefined,
     } as unknown as StreamingCall<ExportResponse>;
     await exportRecords(ExportRequest.create({ range: {} }), call, dependencies);
-    expect(told).toEqual([code, outcome]);
+    expect(reported).toEqual([code, outcome]);
   },
 );
 

@@ -67,7 +67,7 @@ export async function exportRecords(
     // Exports are audited, because they give the caller the contents of an entire bucket.
     const identity = call.rights?.describe().identity ?? '';
     const outcome = isWhole ? 'done' : 'failed';
-    node.audit?.tell({ event: 'administration', method: 'Export', identity, request: { bucket }, outcome });
+    node.audit?.record({ event: 'administration', method: 'Export', identity, request: { bucket }, outcome });
   }
 }
 

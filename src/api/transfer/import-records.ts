@@ -197,8 +197,8 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
       ended(bucketName);
       return result;
     } catch (error) {
-      const told: Attempt = { ...attempt, layoutVersion: layoutVersion() };
-      const status = itemStatusOfError(withPath(error, field), told, reportIncident);
+      const reported: Attempt = { ...attempt, layoutVersion: layoutVersion() };
+      const status = itemStatusOfError(withPath(error, field), reported, reportIncident);
       ended(this.#deps.buckets.has(bucketName) ? bucketName : '', status);
       return status;
     }
@@ -231,7 +231,7 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     this.#ending.abort();
     const identity = this.#call.rights?.describe().identity ?? '';
     const request = { records: Object.fromEntries(this.#merged) };
-    this.#deps.audit?.tell({ event: 'administration', method: 'Import', identity, request, outcome });
+    this.#deps.audit?.record({ event: 'administration', method: 'Import', identity, request, outcome });
   }
 
   #fail(failure: Failure): void {

@@ -50,7 +50,7 @@ const response: Awaited<ReturnType<KeyOperations['execute']>> = {
 function watching(execute: KeyOperations['execute']) {
   const env = new FakeEnv();
   const buckets = new Map([[exact.name, exact]]);
-  const told: WatchResponse[] = [];
+  const reported: WatchResponse[] = [];
   const entries = keys.map((key) => ({
     key: recordKeyOf(exact.name, Buffer.from(key)),
     record: new Uint8Array(),
@@ -74,7 +74,7 @@ function watching(execute: KeyOperations['execute']) {
   const call: Partial<StreamingCall<WatchResponse>> & { cancelled: boolean } = {
     cancelled: false,
     onCancel: (then) => void end.push(then),
-    send: (message) => void told.push(message),
+    send: (message) => void reported.push(message),
   };
   const request = WatchRequest.create({ target: { $case: 'range', value: KeyRange.create() } });
   const run: Promise<void> = service.handlers['watch'](request, call);
@@ -83,18 +83,18 @@ function watching(execute: KeyOperations['execute']) {
     for (const then of end) then();
     await run;
   };
-  return { env, buckets, told, run, leave };
+  return { env, buckets, told: reported, run, leave };
 }
 
-const changesOf = (told: readonly WatchResponse[]): number =>
-  told.reduce((sum, { changes }) => sum + changes.length, 0);
+const changesOf = (reported: readonly WatchResponse[]): number =>
+  reported.reduce((sum, { changes }) => sum + changes.length, 0);
 
 test('splits large linearizable values across messages and advances the token only in the last', async () => {
-  const { env, told, leave } = watching(async () => response);
-  await passUntil(env, () => changesOf(told) === keys.length);
-  const parts = told.filter(({ changes }) => changes.length > 0);
+  const { env, told: reported, leave } = watching(async () => response);
+  await passUntil(env, () => changesOf(reported) === keys.length);
+  const parts = reported.filter(({ changes }) => changes.length > 0);
   expect(parts.map(({ changes }) => changes.length)).toEqual([2, 2, 2, 2, 2, 2]);
-  const before = told[told.indexOf(parts[0] as WatchResponse) - 1]?.resumeToken;
+  const before = reported[reported.indexOf(parts[0] as WatchResponse) - 1]?.resumeToken;
   expect(parts.map(({ resumeToken }) => Buffer.compare(resumeToken, before ?? Buffer.of()) === 0)).toEqual([
     true,
     true,
@@ -126,12 +126,17 @@ test.each([
 test('a watch survives a leader error after a cluster map change, unless the bucket was deleted', async () => {
   const passing = new OperationError({ kind: 'not-enough-replicas', required: 2, alive: 1 });
   let reads = 0;
-  const { env, buckets, told, leave } = watching(async () => {
+  const {
+    env,
+    buckets,
+    told: reported,
+    leave,
+  } = watching(async () => {
     buckets.set(exact.name, { ...exact });
     if (reads++ === 0) throw passing;
     return response;
   });
-  await passUntil(env, () => changesOf(told) === keys.length);
+  await passUntil(env, () => changesOf(reported) === keys.length);
   await leave();
   const other = watching(async () => {
     other.buckets.clear();

@@ -175,11 +175,11 @@ class ClientWatch {
     const client = new AbortController();
     if (this.#call.cancelled) client.abort();
     this.#call.onCancel(() => client.abort());
-    const watcher = { signal: client.signal, tell: (message: WatchMessage) => this.#tell(message) };
+    const watcher = { signal: client.signal, notify: (message: WatchMessage) => this.#notify(message) };
     await runWatch(watch, { keys: this.#target.keys, isCurrentWanted: includeCurrent, resume }, watcher);
   }
 
-  async #tell(message: WatchMessage): Promise<void> {
+  async #notify(message: WatchMessage): Promise<void> {
     const { entries, isListed, isReplayed, isGap: gap, isSynced: synced, knownUntil, point } = message;
     let changes: KeyChange[] = [];
     let length = 0;

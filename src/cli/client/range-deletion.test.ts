@@ -57,12 +57,12 @@ test('the command that resumes an interrupted dry run is also a dry run', async 
     close: () => {},
   } as unknown as ClusterClient;
   const goesOn = async (more: Partial<RangeDeletionFlags>): Promise<string> => {
-    const told: string[] = [];
-    const terminal = { out: () => {}, err: (text: string) => told.push(text) } as unknown as Terminal;
+    const reported: string[] = [];
+    const terminal = { out: () => {}, err: (text: string) => reported.push(text) } as unknown as Terminal;
     const flags = { bucket: 'default', timeout: '5s', endpoint: [], group: 'g', wholeGroup: true, ...more };
     const run = new CommandRun(client, flags, terminal);
     expect(await deleteRange(run).finally(() => run.close())).toBe(1);
-    return told.join('');
+    return reported.join('');
   };
   expect(await goesOn({ dryRun: true, keysPerSecond: 9, writtenBefore: '2026-01-31' })).toContain(
     'kindred delete --group g --whole-group --keys-per-second 9 --dry-run\n',

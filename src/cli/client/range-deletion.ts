@@ -24,7 +24,7 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFla
   readonly keysPerSecond?: number;
 }
 
-const lookMs = 300;
+const pollMs = 300;
 
 /** Waits for the deletion and returns the exit code. Ctrl-C cancels the deletion. Throws CallFailure and UsageError. */
 export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<number> {
@@ -47,7 +47,7 @@ export async function deleteRange(run: CommandRun<RangeDeletionFlags>): Promise<
   });
   try {
     while (now.state === State.STATE_RUNNING) {
-      await sleep(lookMs);
+      await sleep(pollMs);
       const response = await client.at(endpoint, true, (node) =>
         node.call(OperationServiceDefinition, 'getOperation', id),
       );

@@ -146,7 +146,7 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
     if (!isDone) await printResumeCommand(state, flags, terminal);
   }
   if (!isDone) return CLIENT_EXIT.failed;
-  tellEnd(run, state);
+  reportEnd(run, state);
   const { siblings, binary, group } = state.warnings ?? {};
   if (siblings !== undefined) return CLIENT_EXIT.conflict;
   return binary === undefined && group === undefined ? CLIENT_EXIT.ok : CLIENT_EXIT.failed;
@@ -214,7 +214,7 @@ async function headerOf(client: ClusterClient, bucket: string): Promise<Paramete
   return { format: 1, cluster: topology?.clusterId ?? '', bucket, begun };
 }
 
-function tellEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warnings }: ExportState): void {
+function reportEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warnings }: ExportState): void {
   const { format, output: file } = run.flags;
   run.print({ bucket, records, file, bytes, warnings }, () =>
     run.note(`exported ${recordsText(records)} from bucket ${bucket}`),

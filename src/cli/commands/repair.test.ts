@@ -27,7 +27,7 @@ class ScriptedNode {
   started: StartRepairRequest[] = [];
   cancelled: string[] = [];
   /** The number of polls until the repair is done. */
-  looks = 0;
+  polls = 0;
   running: LongRunning | undefined;
   /** The scope of the running repair. */
   scope = { dryRun: false, bucket: '' };
@@ -73,11 +73,11 @@ class ScriptedNode {
           throw new ServerError(Code.FAILED_PRECONDITION, `${what} is running already: repair-7`);
         }
         this.scope = { dryRun: request.dryRun, bucket: request.bucket };
-        this.running = this.#view(this.looks);
+        this.running = this.#view(this.polls);
         return { operation: this.running };
       },
       getOperation: async () => {
-        if (this.running?.state === LongRunning_State.STATE_RUNNING) this.running = this.#view(--this.looks);
+        if (this.running?.state === LongRunning_State.STATE_RUNNING) this.running = this.#view(--this.polls);
         return { operation: this.running };
       },
       listOperations: async () => ({ operations: this.running === undefined ? [] : [this.running] }),
@@ -120,7 +120,7 @@ afterAll(async () => {
 });
 beforeEach(() => {
   for (const node of [n1, n2]) {
-    Object.assign(node, { started: [], cancelled: [], looks: 0, running: undefined, divergence: {} });
+    Object.assign(node, { started: [], cancelled: [], polls: 0, running: undefined, divergence: {} });
     node.scope = { dryRun: false, bucket: '' };
   }
 });
@@ -150,7 +150,7 @@ async function run(...args: readonly string[]) {
 }
 
 test('repair starts on every node, and prints how to follow it', async () => {
-  n1.looks = n2.looks = 5;
+  n1.polls = n2.polls = 5;
   const { code, out, err } = await run('repair');
   expect([code, out]).toEqual([0, 'n1: repair-7 started\nn2: repair-7 started\n']);
   expect(err).toContain('kindred repair --watch');
@@ -164,7 +164,7 @@ test('repair starts on every node, and prints how to follow it', async () => {
 });
 
 test('a dry run waits for the counts, and suggests no command that repairs', async () => {
-  n1.looks = 2;
+  n1.polls = 2;
   const { code, out, err } = await run('repair', 'carts', '--dry-run');
   expect([code, err]).toEqual([0, '']);
   expect(n1.started).toEqual([{ bucket: 'carts', dryRun: true, bytesPerSecondMax: 0 }]);
@@ -183,7 +183,7 @@ test.each([
   'reports %s that is running (%j) instead of attaching to it as another kind (%j)',
   async (what, first, second) => {
     n1.scope = { dryRun: first[0] === '--dry-run', bucket: first[0] === 'carts' ? 'carts' : '' };
-    n1.looks = 1e9;
+    n1.polls = 1e9;
     n1.running = LongRunning.create({
       id: 'repair-7',
       kind: 'repair',
@@ -199,12 +199,12 @@ test.each([
 );
 
 test('the suggested --watch command includes the bucket, so that it attaches to the same repair', async () => {
-  n1.looks = n2.looks = 5;
+  n1.polls = n2.polls = 5;
   expect((await run('repair', 'carts')).err).toContain('kindred repair carts --watch\n');
 });
 
 test('repair --watch waits for the end and shows what was done', async () => {
-  n1.looks = 2;
+  n1.polls = 2;
   const text = await run('repair', '--watch');
   expect(text.code).toBe(0);
   expect(text.err).toBe('');
@@ -220,7 +220,7 @@ test('repair --watch waits for the end and shows what was done', async () => {
 });
 
 test('redraws the progress in place, within the width of the terminal', async () => {
-  n1.looks = 3;
+  n1.polls = 3;
   const { terminal, said } = terminalOf(true);
   expect(await runKindred(['repair', '--watch'], terminal, { version: '1' })).toBe(0);
   expect(said.err).toMatch(/n1 {2}#####\.{15} {2}25% {2}running: repairing/);
@@ -230,7 +230,7 @@ test('redraws the progress in place, within the width of the terminal', async ()
 });
 
 test('an interrupt cancels only the repairs that the command started', async () => {
-  n1.looks = n2.looks = 1e9;
+  n1.polls = n2.polls = 1e9;
   await run('repair');
   const client = new ClusterClient([n1.address], { timeoutMs: 1_000 });
   const { terminal, said } = terminalOf();
@@ -250,7 +250,7 @@ test('an interrupt cancels only the repairs that the command started', async () 
 });
 
 test('repair --cancel cancels the running repairs', async () => {
-  n1.looks = 5;
+  n1.polls = 5;
   await run('repair', '--node', 'n1');
   const { code, out } = await run('repair', '--cancel');
   expect([code, out]).toEqual([0, 'n1: canceling repair-7\nn2: no repair is running\n']);
@@ -259,7 +259,7 @@ test('repair --cancel cancels the running repairs', async () => {
 });
 
 test('fails for skipped peers and unknown nodes', async () => {
-  n1.looks = 1;
+  n1.polls = 1;
   n1.running = LongRunning.create({
     id: 'repair-7',
     kind: 'repair',

@@ -27,7 +27,7 @@ interface RepairFlags extends ConnectionFlags {
 }
 
 /** The interval between progress polls. */
-const lookMs = 300;
+const pollMs = 300;
 
 export function addRepairCommand(program: Command, context: CommandContext): void {
   const command = addNodeOption(
@@ -66,7 +66,7 @@ async function repair(run: CommandRun<RepairFlags>, bucket = ''): Promise<number
   if (flags.cancel === true) return await cancelAll(run, nodes);
   const started = await start(client, nodes, bucket, flags);
   // Always wait for a dry run to finish, because its only purpose is to report the number of differences.
-  if (flags.watch !== true && flags.dryRun !== true) return tellStarted(run, started);
+  if (flags.watch !== true && flags.dryRun !== true) return reportStarted(run, started);
   return await watchRepair(run, started, run.catchInterrupt());
 }
 
@@ -122,7 +122,7 @@ async function start(
   );
 }
 
-function tellStarted(run: CommandRun, repairs: readonly NodeRepair[]): number {
+function reportStarted(run: CommandRun, repairs: readonly NodeRepair[]): number {
   const { flags, terminal } = run;
   if (flags.json === true) terminal.out(`${JSON.stringify({ repairs: repairs.map(repairJson) })}\n`);
   else {
@@ -161,8 +161,8 @@ export async function watchRepair(
       );
     }
     if (showsProgress) shown = progress(repairs, shown, terminal);
-    await sleep(lookMs, undefined, cancelled ? {} : { signal: interrupted }).catch(() => {});
-    repairs = await Promise.all(repairs.map((one) => look(client, one)));
+    await sleep(pollMs, undefined, cancelled ? {} : { signal: interrupted }).catch(() => {});
+    repairs = await Promise.all(repairs.map((one) => poll(client, one)));
   }
   if (showsProgress) progress(repairs, shown, terminal, true);
   run.print({ repairs: repairs.map(repairJson) }, repairTable(repairs, lineColumns(terminal)));
@@ -179,7 +179,7 @@ function endedWell({ operation, error }: NodeRepair): boolean {
   return skipped === 0 && left === 0;
 }
 
-async function look(client: ClusterClient, repair: NodeRepair): Promise<NodeRepair> {
+async function poll(client: ClusterClient, repair: NodeRepair): Promise<NodeRepair> {
   if (!isRunning(repair)) return repair;
   const response = await askOperation(client, repair, 'getOperation');
   if (response.kind === 'answer') return { ...repair, operation: response.response.operation };

@@ -88,7 +88,7 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
     isWhole = !interrupted.aborted;
   } finally {
     run.progress.clear();
-    if (json !== true) tellBuckets(report, terminal);
+    if (json !== true) reportBuckets(report, terminal);
     if (!isWhole && report.buckets.length > 0)
       run.note(
         `interrupted. It is safe to run the restore again: ${restoreCommand(directory, flags, bucket, into)}`,
@@ -236,15 +236,15 @@ async function check(
 }
 
 function reportJson({ buckets, notes }: RestoreReport): object {
-  const told = buckets.map(({ bucket, into, totals: { done: _, ...totals } }) => ({
+  const reported = buckets.map(({ bucket, into, totals: { done: _, ...totals } }) => ({
     bucket,
     into,
     ...totals,
   }));
-  return { buckets: told, notes };
+  return { buckets: reported, notes };
 }
 
-function tellBuckets({ buckets }: RestoreReport, terminal: Terminal): void {
+function reportBuckets({ buckets }: RestoreReport, terminal: Terminal): void {
   for (const { into, totals } of buckets) {
     const { merged, contained, kept, failed, failures } = totals;
     terminal.out(`${into}: ${recordsText(merged)}, ${grouped(contained)} already present\n`);

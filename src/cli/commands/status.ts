@@ -223,10 +223,10 @@ function peerProblems(nodes: readonly NodeReport[]): readonly string[] {
 
 /** Returns the node's alarms, except those that `peerProblems` already shows. */
 function otherAlarms({ alarms, sees }: NodeReport): readonly string[] {
-  const told = sees.filter(({ state }) => state !== 'up').map(({ id }) => id);
+  const reported = sees.filter(({ state }) => state !== 'up').map(({ id }) => id);
   return alarms.filter(
     (alarm) =>
-      !told.some((id) => alarm.startsWith(`${id} is suspect:`) || alarm.startsWith(`${id} is failed:`)),
+      !reported.some((id) => alarm.startsWith(`${id} is suspect:`) || alarm.startsWith(`${id} is failed:`)),
   );
 }
 

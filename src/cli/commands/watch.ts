@@ -111,8 +111,8 @@ function isTransientWatchFailure(failure: CallFailure): boolean {
   return failure.isEndpointSpecific || failure.code === 'UNAVAILABLE' || failure.reason === 'NODE_OVERLOADED';
 }
 
-function gapText(isCurrentTold: boolean): string {
-  return isCurrentTold
+function gapText(isCurrentReported: boolean): string {
+  return isCurrentReported
     ? 'gap: changes may have been missed, so all current values follow\n'
     : 'gap: changes may have been missed\n';
 }

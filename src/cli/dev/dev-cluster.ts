@@ -85,7 +85,7 @@ export class DevCluster {
   }
 
   /** Sends an IPC message to a node. The message is dropped if the node isn't running. */
-  tell(id: string, message: object): void {
+  notify(id: string, message: object): void {
     const run = this.running.get(id);
     if (run?.process.connected === true) run.process.send(message, () => {});
   }

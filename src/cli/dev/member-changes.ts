@@ -18,9 +18,9 @@ export interface MemberChangeParts {
   readonly giveUp: AbortSignal;
 }
 
-const lookMs = 200;
+const pollMs = 200;
 /** The minimum interval between progress lines for the same phase. */
-const tellMs = 1_000;
+const reportMs = 1_000;
 const silenceMsMax = 30_000;
 const stopMs = 10_000;
 
@@ -76,7 +76,7 @@ export class MemberChanges {
         say(`${id} is waiting to be added`);
         return id;
       }
-      await sleep(lookMs);
+      await sleep(pollMs);
     }
     return undefined;
   }
@@ -90,11 +90,11 @@ export class MemberChanges {
       if (plan === undefined) throw new Error('assertion failed: the response has no plan');
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());
       const { mapNumber } = await client.mutate(ClusterServiceDefinition, 'applyChange', { planId: plan.id });
-      let told = { mapNumber: 0, atMs: 0 };
-      const status = await watchChange(client, mapNumber, { lookMs, silenceMsMax }, (now) => {
+      let reported = { mapNumber: 0, atMs: 0 };
+      const status = await watchChange(client, mapNumber, { lookMs: pollMs, silenceMsMax }, (now) => {
         const atMs = performance.now();
-        if (now.mapNumber === told.mapNumber && atMs - told.atMs < tellMs) return;
-        told = { mapNumber: now.mapNumber, atMs };
+        if (now.mapNumber === reported.mapNumber && atMs - reported.atMs < reportMs) return;
+        reported = { mapNumber: now.mapNumber, atMs };
         say(progressText(now));
       });
       say(endText(status));

@@ -57,7 +57,7 @@ const chunkBytes = 512 * 1024;
 /** The size of the pieces in which a large record is sent. A record up to this size is sent whole. */
 const pieceBytes = 3 * 1024 * 1024;
 /** The maximum number of unacknowledged messages. With two, the node processes one while the next is in flight. */
-const unansweredMax = 2;
+const outstandingMax = 2;
 const failuresShownMax = 10;
 
 export interface ImportRunOptions {
@@ -182,7 +182,7 @@ export class ImportRun {
       for (const [index, message] of messages.entries()) {
         unanswered.push({ chunk, continues: index < messages.length - 1 });
         yield message;
-        while (unanswered.length >= unansweredMax && !sending.isOver)
+        while (unanswered.length >= outstandingMax && !sending.isOver)
           await new Promise<void>((resolve) => {
             sending.answered = resolve;
           });

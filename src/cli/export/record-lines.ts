@@ -96,12 +96,14 @@ export class ExportCheck {
 
   #checkEnd(line: string): void {
     const { records, crc32: sum } = this.#sum;
-    const told = partOf(line, 'end') as { readonly records?: number; readonly crc32?: string } | undefined;
-    if (told?.records !== records)
+    const reported = partOf(line, 'end') as
+      | { readonly records?: number; readonly crc32?: string }
+      | undefined;
+    if (reported?.records !== records)
       throw new IncompleteExport(
-        `line ${this.#lines} declares ${told?.records} records, but the export has ${records}`,
+        `line ${this.#lines} declares ${reported?.records} records, but the export has ${records}`,
       );
-    if (told.crc32 !== crcText(sum))
+    if (reported.crc32 !== crcText(sum))
       throw new IncompleteExport(
         `checksum mismatch: the records before line ${this.#lines} were modified. The checksum covers the exact text, including spaces and the order of members`,
       );

@@ -9,9 +9,9 @@ import { redrawLine } from './terminal.ts';
 import { type WatchOptions, watchChange } from './watch-change.ts';
 
 /** The interval between progress polls. */
-const lookMs = 500;
+const pollMs = 500;
 const silenceMsMax = 60_000;
-const watchOptions: WatchOptions = { lookMs, silenceMsMax };
+const watchOptions: WatchOptions = { lookMs: pollMs, silenceMsMax };
 
 /** Reports that a change has started, and how to follow it. */
 export function tellMap(run: CommandRun, mapNumber: number, what: string): void {

@@ -70,16 +70,16 @@ export async function clusterStatus(
   onSlow: (waitingFor: readonly string[]) => void = () => {},
 ): Promise<StatusReport> {
   const waitingFor = new Set<string>();
-  let told = false;
+  let reported = false;
   const timer = setTimeout(() => {
-    told = true;
+    reported = true;
     onSlow(waitingFor.size === 0 ? client.endpoints : [...waitingFor]);
   }, slowMs);
   try {
     return await gatherStatus(client, waitingFor);
   } finally {
     clearTimeout(timer);
-    if (told) onSlow([]);
+    if (reported) onSlow([]);
   }
 }
 

@@ -29,7 +29,7 @@ export async function askClusterStatus(client: ClusterClient): Promise<ClusterSt
 export async function watchChange(
   client: ClusterClient,
   mapNumber: number,
-  { lookMs, silenceMsMax }: WatchOptions,
+  { lookMs: pollMs, silenceMsMax }: WatchOptions,
   show: (status: ClusterStatus) => void,
 ): Promise<ClusterStatus> {
   let respondedMs = performance.now();
@@ -43,7 +43,7 @@ export async function watchChange(
     } catch (error) {
       if (!(error instanceof CallFailure) || performance.now() - respondedMs > silenceMsMax) throw error;
     }
-    await sleep(lookMs);
+    await sleep(pollMs);
   }
 }
 

@@ -203,7 +203,7 @@ export class HostNodes {
     this.#tellingLinesLost ??= this.#timers.after(LINES_LOST_MS, () => {
       this.#tellingLinesLost = undefined;
       for (const [node, logLinesLost] of this.#linesLost)
-        this.#cluster.tell(node, { logLinesLost } satisfies LinesLostMessage);
+        this.#cluster.notify(node, { logLinesLost } satisfies LinesLostMessage);
     });
   }
 

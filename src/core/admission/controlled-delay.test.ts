@@ -35,7 +35,7 @@ test('does not shed while the queue keeps shrinking', () => {
     delay.left(nowMs, count);
     expect(delay.isTooLate(0, nowMs)).toBe(false);
   }
-  for (let look = 0; look < 20; look++, nowMs += 10) delay.left(nowMs, count);
+  for (let poll = 0; poll < 20; poll++, nowMs += 10) delay.left(nowMs, count);
   expect(delay.isTooLate(nowMs - 21, nowMs)).toBe(true);
   // Shedding also shrinks the queue, but doesn't count as progress.
   for (; count > 0; count -= 10, nowMs += 10) delay.left(nowMs, count);

@@ -17,7 +17,7 @@ export interface ControlledDelayOptions {
 }
 
 /** A gap between two measurements counts as at most this long. A longer gap usually means that the process was paused. */
-const betweenLooksMsMax = 25;
+const sampleGapMsMax = 25;
 /** A queue is shrinking if at most this fraction of it is left after `burstMs`. */
 const shorterShare = 7 / 8;
 
@@ -44,7 +44,7 @@ export class ControlledDelay {
   /** Records that `count` calls are left after serving part of the queue. */
   left(nowMs: number, count: number): void {
     if (this.#leftAtMs === undefined) this.#leftAtFirst = count;
-    else this.#leftForMs += Math.min(nowMs - this.#leftAtMs, betweenLooksMsMax);
+    else this.#leftForMs += Math.min(nowMs - this.#leftAtMs, sampleGapMsMax);
     this.#leftAtMs = nowMs;
     if (this.#isStanding || this.#leftForMs < this.#options.burstMs) return;
     this.#isStanding = count > this.#leftAtFirst * shorterShare;

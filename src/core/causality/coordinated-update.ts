@@ -111,8 +111,8 @@ export function decideUpdate(
   const seen = withKnownEpochs(context ?? emptyContext, known);
   // The context is usable only if all of its compacted epochs are also compacted in the local clock. Otherwise this replica may be
   // missing writes from those epochs.
-  const isTold = context !== undefined && seen === context;
-  const needsQuorum = (removes && !isTold) || intent.isRetry;
+  const isReported = context !== undefined && seen === context;
+  const needsQuorum = (removes && !isReported) || intent.isRetry;
   const isReached = !removes || clockReaches(known, seen);
   if (!isReached || (needsQuorum && rules.hasQuorum !== true))
     return { kind: 'refused', why: 'context-not-reached' };

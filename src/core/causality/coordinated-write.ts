@@ -175,10 +175,10 @@ export function decideWrite(
   }
   if (isTyped && value !== undefined) return { kind: 'refused', why: 'type-mismatch' };
   const known = local?.clock ?? emptyClock;
-  const told = seenBy(causality, local);
-  const seen = hasClosed(told.clock) ? withKnownEpochs(told, known) : told;
+  const reported = seenBy(causality, local);
+  const seen = hasClosed(reported.clock) ? withKnownEpochs(reported, known) : reported;
   const isBehind =
-    (seen !== told && rules.needsClosed === true) ||
+    (seen !== reported && rules.needsClosed === true) ||
     seen.dots.some((single) => !covers(known, single) && !covers(seen.clock, single));
   // In a last-write-wins bucket, timestamps alone decide which version survives, so the replica doesn't need to catch up.
   if (isBehind && !lastWriteWins) return { kind: 'refused', why: 'context-not-reached' };
@@ -223,7 +223,7 @@ export function decideWrite(
     kind: 'write',
     record: withState(record, state),
     dot,
-    context: contextAfterWrite(told, dot, writtenAt),
+    context: contextAfterWrite(reported, dot, writtenAt),
     isRemoval: value === undefined && state !== undefined,
   };
 }

@@ -221,9 +221,13 @@ describe('request memory', () => {
 
   test('returns the smallest attempt that the record covers', () => {
     const { memory } = remembering(version('b1', '', 1), version('a1', '', 1), version('c1', '', 1));
-    const told = (known: string): Dot | undefined =>
+    const reported = (known: string): Dot | undefined =>
       memory.attemptSeen(recordKey, requestOf(1), record(known))?.dot;
-    expect([told('a1 b1 c1'), told('b1 c1'), told('')]).toEqual([dot('a1'), dot('b1'), undefined]);
+    expect([reported('a1 b1 c1'), reported('b1 c1'), reported('')]).toEqual([
+      dot('a1'),
+      dot('b1'),
+      undefined,
+    ]);
     expect(memory.attemptSeen(Uint8Array.of(2), requestOf(1), record('a1'))).toBeUndefined();
   });
 

@@ -306,7 +306,7 @@ export class FailureDetector {
       if (this.state(prober) === 'up') this.#health.badSign(nowMs);
     }
     const context: CheckContext = {
-      retryBudget: this.#health.factor(nowMs),
+      timeoutFactor: this.#health.factor(nowMs),
       probers: () => this.#probersFor(node),
     };
     const step = peer.suspicion.look(nowMs, context);
@@ -352,8 +352,8 @@ export class FailureDetector {
    * measurements and suspends checks until peers have had time to respond to new heartbeats.
    */
   #detectStall(nowMs: number): boolean {
-    const { lookMs, stallMs, acceptablePauseMs } = this.#options;
-    if (nowMs - this.#lookedMs <= lookMs + stallMs) return false;
+    const { lookMs: pollMs, stallMs, acceptablePauseMs } = this.#options;
+    if (nowMs - this.#lookedMs <= pollMs + stallMs) return false;
     this.#lookedMs = nowMs;
     this.#checkFromMs = nowMs + acceptablePauseMs;
     this.#health.badSign(nowMs);

@@ -5,7 +5,7 @@ const options = {
   ...{ intervalMs: 500, suspectPhi: 5, failedPhi: 8, acceptablePauseMs: 2_000, deviationMsMin: 100 },
   ...{ samplesMax: 1_000, probeTimeoutMs: 500, suspicionMs: 5_000 },
 };
-const context = { retryBudget: 1, probers: () => ['n2'] };
+const context = { timeoutFactor: 1, probers: () => ['n2'] };
 
 /** Returns a peer whose channels both broke, which started an indirect probe, and one of which has reconnected. */
 function recovering(): PeerSuspicion {

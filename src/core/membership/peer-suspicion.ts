@@ -50,7 +50,7 @@ export interface FoundState {
 
 export interface CheckContext {
   /** The factor by which the acceptable pause and the probe timeout are extended. At least 1. */
-  readonly retryBudget: number;
+  readonly timeoutFactor: number;
   /** Returns the nodes to ask for an indirect probe, in order of preference. Called when a probe starts. */
   readonly probers: () => readonly string[];
 }
@@ -133,14 +133,14 @@ export class PeerSuspicion {
     return !this.#broken.control && this.#heardMs !== undefined;
   }
 
-  phi(nowMs: number, retryBudget: number): number {
-    return this.#phi.phi(nowMs, this.#options.acceptablePauseMs * retryBudget);
+  phi(nowMs: number, timeoutFactor: number): number {
+    return this.#phi.phi(nowMs, this.#options.acceptablePauseMs * timeoutFactor);
   }
 
   /** Records a heartbeat response. `regular` is true for a periodic heartbeat. */
-  answered(nowMs: number, regular: boolean, retryBudget: number): SuspicionStep {
+  answered(nowMs: number, regular: boolean, timeoutFactor: number): SuspicionStep {
     // Don't sample an interval that spans a real or suspected outage, because it isn't typical of the peer.
-    if (this.phi(nowMs, retryBudget) >= this.#options.suspectPhi) {
+    if (this.phi(nowMs, timeoutFactor) >= this.#options.suspectPhi) {
       this.#phi.interrupt();
       this.#responsesInRow = 0;
     }
@@ -196,11 +196,12 @@ export class PeerSuspicion {
   }
 
   /** Records the result of an indirect probe. */
-  probed(prober: string, reached: boolean, nowMs: number, retryBudget: number): SuspicionStep {
+  probed(prober: string, reached: boolean, nowMs: number, timeoutFactor: number): SuspicionStep {
     const probe = this.#probe;
     if (probe === undefined || !probe.silent.delete(prober)) return nothing;
     if (reached) probe.reachedBy ??= prober;
-    else if (probe.silent.size === 0 && probe.reachedBy === undefined) return this.#fail(nowMs, retryBudget);
+    else if (probe.silent.size === 0 && probe.reachedBy === undefined)
+      return this.#fail(nowMs, timeoutFactor);
     return nothing;
   }
 
@@ -221,16 +222,16 @@ export class PeerSuspicion {
   look(nowMs: number, context: CheckContext): SuspicionStep {
     if (this.#state === 'failed') return nothing;
     const { suspectPhi, failedPhi, suspicionMs, acceptablePauseMs } = this.#options;
-    const { retryBudget } = context;
+    const { timeoutFactor } = context;
     const broken = this.#bothBroken;
     const silentMs = this.#phi.silentMs(nowMs);
     // Fast path for the common case, in which phi is below 0.31.
     if (this.#state === 'up' && !broken && silentMs < acceptablePauseMs) return nothing;
     const tooLong = silentMs >= pausesMax * acceptablePauseMs;
-    const phi = this.phi(nowMs, retryBudget);
+    const phi = this.phi(nowMs, timeoutFactor);
     if (this.#state === 'up') {
       if (broken || tooLong || phi >= suspectPhi)
-        return this.#change('suspect', this.#silence(nowMs, retryBudget), nowMs);
+        return this.#change('suspect', this.#silence(nowMs, timeoutFactor), nowMs);
       return nothing;
     }
     if (!broken && !tooLong && phi < failedPhi) {
@@ -243,10 +244,10 @@ export class PeerSuspicion {
     const probe = this.#probe;
     if (probe === undefined) return this.#startProbe(nowMs, context);
     if (probe.reachedBy === undefined) {
-      return nowMs >= probe.untilMs ? this.#fail(nowMs, retryBudget) : nothing;
+      return nowMs >= probe.untilMs ? this.#fail(nowMs, timeoutFactor) : nothing;
     }
-    if (nowMs - this.#accusedMs >= suspicionMs) return this.#fail(nowMs, retryBudget);
-    this.#reason = `${this.#silence(nowMs, retryBudget)}, but ${probe.reachedBy} reaches it`;
+    if (nowMs - this.#accusedMs >= suspicionMs) return this.#fail(nowMs, timeoutFactor);
+    this.#reason = `${this.#silence(nowMs, timeoutFactor)}, but ${probe.reachedBy} reaches it`;
     return nowMs >= probe.untilMs ? this.#startProbe(nowMs, context) : nothing;
   }
 
@@ -254,18 +255,18 @@ export class PeerSuspicion {
     return this.#broken.data && this.#broken.control;
   }
 
-  #startProbe(nowMs: number, { probers, retryBudget }: CheckContext): SuspicionStep {
+  #startProbe(nowMs: number, { probers, timeoutFactor }: CheckContext): SuspicionStep {
     const through = probers();
-    const untilMs = nowMs + this.#options.probeTimeoutMs * retryBudget;
+    const untilMs = nowMs + this.#options.probeTimeoutMs * timeoutFactor;
     const silent = new Set(through);
     this.#probe = { untilMs, through, silent, reachedBy: undefined, over: false };
     // Even if there are no probers, wait for the probe timeout, because a broken connection may recover in that time.
     return through.length === 0 ? nothing : { kind: 'probe', through };
   }
 
-  #fail(nowMs: number, retryBudget: number): SuspicionStep {
+  #fail(nowMs: number, timeoutFactor: number): SuspicionStep {
     const { through, reachedBy } = this.#probe as Probe;
-    const silence = this.#silence(nowMs, retryBudget);
+    const silence = this.#silence(nowMs, timeoutFactor);
     const others =
       reachedBy !== undefined
         ? `${reachedBy} reaches it, but this node has been unable to for too long`
@@ -280,9 +281,9 @@ export class PeerSuspicion {
     return this.#change('failed', `${silence}, and ${others}`, nowMs);
   }
 
-  #silence(nowMs: number, retryBudget: number): string {
+  #silence(nowMs: number, timeoutFactor: number): string {
     if (this.#bothBroken) return `both channels are broken (${this.#brokenBecause})`;
-    const phi = this.phi(nowMs, retryBudget).toFixed(1);
+    const phi = this.phi(nowMs, timeoutFactor).toFixed(1);
     return `no heartbeat response for ${Math.round(this.#phi.silentMs(nowMs))} ms (phi ${phi})`;
   }
 

@@ -35,8 +35,8 @@ test.each([
   ['an ordinary store needs no approval', undefined, [], []],
   ['an empty store under a new layout waits for the nodes of the old one', undefined, [n3], [n3]],
   ['a copied store waits for every node that shares a partition with it', {}, [n3], [n2]],
-])('%s', (_name, former, layoutWitnesses, judges) => {
-  expect([...approversOf({ former, layoutWitnesses }, { sharingNodes: new Set([n2]) }).judges]).toEqual(
-    judges,
+])('%s', (_name, former, layoutWitnesses, approvers) => {
+  expect([...approversOf({ former, layoutWitnesses }, { sharingNodes: new Set([n2]) }).approvers]).toEqual(
+    approvers,
   );
 });

@@ -48,17 +48,17 @@ export function mustDiscard(
 export function approversOf(
   store: { readonly former: object | undefined; readonly layoutWitnesses: readonly NodeId[] },
   layout: { readonly sharingNodes: ReadonlySet<NodeId> },
-): { readonly judges: ReadonlySet<NodeId>; readonly assessment: string } {
+): { readonly approvers: ReadonlySet<NodeId>; readonly assessment: string } {
   if (store.former === undefined && store.layoutWitnesses.length > 0) {
     return {
-      judges: new Set(store.layoutWitnesses),
+      approvers: new Set(store.layoutWitnesses),
       assessment:
         'are up with the same configuration. This node has no data and was started with a different layout than before, which a node ' +
         'with data would reject. If they do not start, stop all nodes and undo the change to members, zones, weights or replication',
     };
   }
   return {
-    judges: store.former === undefined ? new Set() : layout.sharingNodes,
+    approvers: store.former === undefined ? new Set() : layout.sharingNodes,
     assessment:
       'have confirmed that its data, which was written under another replica ID, does not predate garbage-collected deletions. If one of them ' +
       'is permanently down, stop this node and restart it with an empty data directory',

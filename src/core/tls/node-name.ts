@@ -24,9 +24,9 @@ export function nodeNameProblem(
   if (bearer !== undefined && cluster !== undefined && bearer.cluster !== cluster) {
     return `the certificate belongs to a node of the cluster ${JSON.stringify(bearer.cluster)}, but this cluster is ${JSON.stringify(cluster)}`;
   }
-  const carried = [...names.uris, ...names.dns, ...names.addresses].map((name) => JSON.stringify(name));
+  const presented = [...names.uris, ...names.dns, ...names.addresses].map((name) => JSON.stringify(name));
   const expected = template.replaceAll('{cluster}', cluster ?? 'CLUSTER').replaceAll('{id}', id ?? 'ID');
-  return `the certificate names ${carried.join(', ') || 'nothing'} instead of ${JSON.stringify(expected)} (tls.node_name)`;
+  return `the certificate names ${presented.join(', ') || 'nothing'} instead of ${JSON.stringify(expected)} (tls.node_name)`;
 }
 
 /** `wanted` may contain `idPattern` in place of the cluster or the ID. */

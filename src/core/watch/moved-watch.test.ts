@@ -73,13 +73,15 @@ test('needs a position from every followed replica that shares a partition, and 
     [b, [0, 1]],
     [c, [1]],
   ]);
-  const told = (...others: LogPlace[]) => ({ others });
-  expect(placesOfOthers([told(place(b, 9)), told(place(b, 7), place(c, 3))], sharing)).toEqual([
+  const reported = (...others: LogPlace[]) => ({ others });
+  expect(placesOfOthers([reported(place(b, 9)), reported(place(b, 7), place(c, 3))], sharing)).toEqual([
     place(b, 7),
     place(c, 3),
   ]);
-  expect(placesOfOthers([told(), told(place(b, 7), place(c, 3))], sharing)).toEqual([place(c, 3)]);
-  expect(placesOfOthers([told(place(b, 9, 1)), told(place(b, 2, 5))], sharing)).toEqual([place(b, 9, 1)]);
+  expect(placesOfOthers([reported(), reported(place(b, 7), place(c, 3))], sharing)).toEqual([place(c, 3)]);
+  expect(placesOfOthers([reported(place(b, 9, 1)), reported(place(b, 2, 5))], sharing)).toEqual([
+    place(b, 9, 1),
+  ]);
 });
 
 test('a previous replica stays ahead until the current ones hold everything that it sent', () => {

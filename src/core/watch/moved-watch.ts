@@ -66,9 +66,9 @@ function aheadOf(
   left: readonly FollowedPlace[],
   next: ReadonlyMap<NodeId, unknown>,
 ): readonly LogPlace[] {
-  const told = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
+  const reported = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
   // Omit replicas that are in the new list. A replica can't lack changes that it sent itself.
-  return laterPlaces(before, told).filter(({ node }) => !next.has(node));
+  return laterPlaces(before, reported).filter(({ node }) => !next.has(node));
 }
 
 /** The log positions that a followed replica reports for the other replicas of its partitions. */
@@ -105,9 +105,9 @@ export function placesOfOthers(
  * Merges two lists of positions, keeping the later position for each node. A position in `known` is kept even if no replica has
  * reported it since the watch resumed, because the client has already seen the changes up to that position.
  */
-export function laterPlaces(known: readonly LogPlace[], told: readonly LogPlace[]): readonly LogPlace[] {
+export function laterPlaces(known: readonly LogPlace[], reported: readonly LogPlace[]): readonly LogPlace[] {
   const later = new Map(known.map((place) => [place.node, place]));
-  for (const place of told) {
+  for (const place of reported) {
     const before = later.get(place.node);
     if (before === undefined || isLater(place, before)) later.set(place.node, place);
   }

@@ -21,7 +21,7 @@ function watcher(self: string, generation = nowMicros): Watcher {
 }
 
 /** Sends the whole state of `from` to `to`. */
-function tell(from: Watcher, to: Watcher): void {
+function notify(from: Watcher, to: Watcher): void {
   const { deltas } = from.state.response(to.state.digests(1e6, 0), 1e6, 0, nowMicros);
   to.board.noticed(to.state.merge(deltas, nowMicros));
 }
@@ -29,14 +29,14 @@ function tell(from: Watcher, to: Watcher): void {
 test('a verdict spreads transitively until it is withdrawn', () => {
   const [a, b, c] = [watcher('n1'), watcher('n2'), watcher('n3')];
   a.board.publish([{ node: 'n4', state: 'failed', incarnation: 3 }]);
-  tell(a, b);
-  tell(b, c);
+  notify(a, b);
+  notify(b, c);
   const expected = [{ by: 'n1', node: 'n4', state: 'failed', incarnation: 3 }];
   expect([...c.board.verdictsOn('n4')]).toEqual([expect.objectContaining(expected[0] as object)]);
   expect([...a.board.verdictsOn('n4')]).toEqual([]);
   expect(c.news.at(-1)).toContain('n4');
   a.board.publish([{ node: 'n3', state: 'suspect', incarnation: 0 }]);
-  tell(a, c);
+  notify(a, c);
   expect([...c.board.verdictsOn('n4')]).toEqual([]);
   expect([...c.board.verdictsOn('n3')]).toHaveLength(1);
   expect(c.news.at(-1)).toEqual(['n3', 'n4']);
@@ -44,29 +44,29 @@ test('a verdict spreads transitively until it is withdrawn', () => {
 
 test('a node that is still silent after a restart gets a new verdict', () => {
   const [a, c] = [watcher('n1'), watcher('n3')];
-  tell(watcher('n2'), a);
+  notify(watcher('n2'), a);
   a.board.publish([{ node: 'n2', state: 'failed', incarnation: 0 }]);
   const reborn = watcher('n2', nowMicros + 1);
-  tell(reborn, a);
-  tell(a, c);
+  notify(reborn, a);
+  notify(a, c);
   expect([...c.board.verdictsOn('n2')]).toEqual([]);
   a.board.refresh();
-  tell(a, c);
+  notify(a, c);
   expect([...c.board.verdictsOn('n2')]).toHaveLength(1);
   a.board.publish([]);
   a.board.refresh();
-  tell(a, c);
+  notify(a, c);
   expect([...c.board.verdictsOn('n2')]).toEqual([]);
 });
 
 test('a higher incarnation from the suspected node reaches every node', () => {
   const [a, b] = [watcher('n1'), watcher('n2')];
   a.board.publish([{ node: 'n2', state: 'suspect', incarnation: 0 }]);
-  tell(a, b);
+  notify(a, b);
   expect([...b.board.verdictsOn('n2')].map(({ by }) => by)).toEqual(['n1']);
   b.board.announce(1);
   expect(b.board.incarnationOf('n2')).toBe(1);
-  tell(b, a);
+  notify(b, a);
   expect(a.board.incarnationOf('n2')).toBe(1);
   expect(a.news.at(-1)).toContain('n2');
 });
@@ -74,21 +74,21 @@ test('a higher incarnation from the suspected node reaches every node', () => {
 test('a restart invalidates the incarnation of a node and the verdicts about it', () => {
   const [a, b, c] = [watcher('n1'), watcher('n2'), watcher('n3')];
   b.board.announce(5);
-  tell(b, a);
-  tell(b, c);
+  notify(b, a);
+  notify(b, c);
   a.board.publish([{ node: 'n2', state: 'failed', incarnation: 5 }]);
-  tell(a, c);
+  notify(a, c);
   expect([...c.board.verdictsOn('n2')]).toHaveLength(1);
   const reborn = watcher('n2', nowMicros + 1);
-  tell(reborn, c);
+  notify(reborn, c);
   expect([...c.board.verdictsOn('n2')]).toEqual([]);
   expect(c.board.incarnationOf('n2')).toBe(0);
   expect(c.news.at(-1)).toContain('n2');
   // A restart also invalidates the verdicts that the node has published.
   b.board.publish([{ node: 'n4', state: 'failed', incarnation: 0 }]);
-  tell(b, a);
+  notify(b, a);
   expect([...a.board.verdictsOn('n4')]).toHaveLength(1);
-  tell(reborn, a);
+  notify(reborn, a);
   expect([...a.board.verdictsOn('n4')]).toEqual([]);
 });
 
@@ -103,7 +103,7 @@ test('truncates an oversized entry by dropping suspect verdicts first, and skips
   const other = watcher('n2');
   other.state.set('verdicts', 'n4,zz,7,f nonsense ,,, n3,zz,1,x n3,zz,2,s');
   const reader = watcher('n1');
-  tell(other, reader);
+  notify(other, reader);
   expect([...reader.board.verdictsOn('n4')]).toHaveLength(1);
   expect([...reader.board.verdictsOn('n3')]).toEqual([expect.objectContaining({ incarnation: 2 })]);
 });
@@ -113,8 +113,8 @@ test('discards the verdicts and incarnation of a former member', () => {
   b.board.announce(4);
   b.board.publish([{ node: 'n4', state: 'failed', incarnation: 0 }]);
   c.board.publish([{ node: 'n4', state: 'suspect', incarnation: 0 }]);
-  tell(b, a);
-  tell(c, a);
+  notify(b, a);
+  notify(c, a);
   expect([...a.board.verdictsOn('n4')]).toHaveLength(2);
   a.state.setMembers(['n1', 'n3', 'n4']);
   a.board.forget('n2');
@@ -122,7 +122,7 @@ test('discards the verdicts and incarnation of a former member', () => {
   expect(a.board.incarnationOf('n2')).toBe(0);
   // If the node rejoins, its entries are received from scratch.
   a.state.setMembers(['n1', 'n2', 'n3', 'n4']);
-  tell(b, a);
+  notify(b, a);
   expect(a.board.incarnationOf('n2')).toBe(4);
   expect([...a.board.verdictsOn('n4')]).toHaveLength(2);
 });

@@ -30,52 +30,52 @@ async function probing(): Promise<{
     probe: (node, done) => node === 'n3' && listening.probe(400, done),
   });
   await network.listen({ host, port: 7502 }, (_channel, stream) => server.accept(stream));
-  const told: string[] = [];
+  const reported: string[] = [];
   const asking = ask(7502, {
-    onProbed: (results) => told.push(...results.map(({ nodeId, reachable }) => `${nodeId} ${reachable}`)),
+    onProbed: (results) => reported.push(...results.map(({ nodeId, reachable }) => `${nodeId} ${reachable}`)),
   });
-  return { env, network, asking, listening, told, samples };
+  return { env, network, asking, listening, told: reported, samples };
 }
 
 test('a prober sends an extra heartbeat, and reports success as soon as it gets a response', async () => {
-  const { env, asking, told, samples } = await probing();
+  const { env, asking, told: reported, samples } = await probing();
   // Probes can't be requested before the handshake.
   expect(asking.askToProbe(['n3'])).toBe(false);
   env.advance(1_200);
   const before = samples.length;
   expect(asking.askToProbe(['n3', 'n9'])).toBe(true);
   env.advance(11);
-  expect(told).toEqual([]);
+  expect(reported).toEqual([]);
   // The four hops (n1, n2, n3, n2, n1) take 3 ms each.
   env.advance(2);
   // There is no result for n9, which the prober doesn't monitor.
-  expect(told).toEqual(['n3 true']);
+  expect(reported).toEqual(['n3 true']);
   // The response to the request counts as a heartbeat from n2, but not as a periodic one.
   expect(samples.slice(before).map(({ regular }) => regular)).toEqual([false]);
   env.advance(10_000);
-  expect(told).toEqual(['n3 true']);
+  expect(reported).toEqual(['n3 true']);
 });
 
 test('a prober that gets no response reports failure in time, and only once for a duplicate request', async () => {
-  const { env, network, asking, told } = await probing();
+  const { env, network, asking, told: reported } = await probing();
   env.advance(1_200);
   network.silence(7503, true);
   asking.askToProbe(['n3']);
   asking.askToProbe(['n3', 'n3']);
   env.advance(400);
-  expect(told).toEqual([]);
+  expect(reported).toEqual([]);
   env.advance(10);
-  expect(told).toEqual(['n3 false']);
+  expect(reported).toEqual(['n3 false']);
 });
 
 test('a disconnected prober redials immediately, and reports success after the handshake', async () => {
-  const { env, network, asking, told } = await probing();
+  const { env, network, asking, told: reported } = await probing();
   env.advance(1_200);
   network.cut(7503);
   env.settle();
   asking.askToProbe(['n3']);
   env.advance(250);
-  expect(told).toEqual(['n3 true']);
+  expect(reported).toEqual(['n3 true']);
 });
 
 test('a prober limits the number of concurrent probes', async () => {
@@ -116,8 +116,8 @@ test('a probe that could not start does not block later probes of the same node'
     },
   });
   await network.listen({ host, port: 7500 }, (_channel, stream) => server.accept(stream));
-  const told: string[] = [];
-  const asking = ask(7500, { onProbed: (results) => told.push(...results.map(({ nodeId }) => nodeId)) });
+  const reported: string[] = [];
+  const asking = ask(7500, { onProbed: (results) => reported.push(...results.map(({ nodeId }) => nodeId)) });
   env.advance(100);
   for (let i = 0; i < 20; i++) asking.askToProbe([`m${i}`]);
   env.advance(100);
@@ -125,16 +125,16 @@ test('a probe that could not start does not block later probes of the same node'
   asking.askToProbe(['m0', 'm19']);
   env.advance(100);
   expect(asked).toBe(22);
-  expect(told).toEqual(['m0', 'm19']);
+  expect(reported).toEqual(['m0', 'm19']);
 });
 
 test('a prober that stops monitoring the node reports failure immediately', async () => {
-  const { env, network, asking, told, listening } = await probing();
+  const { env, network, asking, told: reported, listening } = await probing();
   env.advance(1_200);
   network.silence(7503, true);
   asking.askToProbe(['n3']);
   env.advance(20);
   listening.close();
   env.advance(20);
-  expect(told).toEqual(['n3 false']);
+  expect(reported).toEqual(['n3 false']);
 });

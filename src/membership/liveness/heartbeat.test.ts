@@ -244,9 +244,9 @@ test('rejects a store that reopens below the watermark in its heartbeats, and ex
   const { env, events, ask, response } = heartbeatWorld();
   await response(7500);
   let mark = 1_000_000;
-  const told: string[] = [];
+  const reported: string[] = [];
   const onSetBack = (reason: string): void => {
-    told.push(reason);
+    reported.push(reason);
   };
   const life = (generation: number, openedAtMark: number): Partial<HeartbeatDependencies> => ({
     hello: () => helloOf('n1', { generation, openedAtMark }),
@@ -264,14 +264,14 @@ test('rejects a store that reopens below the watermark in its heartbeats, and ex
     env.advance(1_000);
     second.close();
   }
-  expect(told).toEqual([]);
+  expect(reported).toEqual([]);
   // It's rejected after a restart from a snapshot that predates the last watermark.
   events.length = 0;
   const third = ask(7500, life(3, 8_500_000));
   env.advance(10_000);
   third.close();
-  expect(told.length).toBeGreaterThan(1);
-  expect(told[0]).toContain('the data store of n1 was rolled back: it opened about 1 s behind');
+  expect(reported.length).toBeGreaterThan(1);
+  expect(reported[0]).toContain('the data store of n1 was rolled back: it opened about 1 s behind');
   expect(events.some((event) => event.startsWith('open'))).toBe(false);
   // It's accepted under a new replica ID.
   ask(7500, { ...life(4, 8_500_000), hello: () => helloOf('n1', { replicaId: 2, generation: 4 }) });
@@ -301,13 +301,13 @@ test('obeys an order to stop its store only from the peer that it dialed', async
       stream.send(HeartbeatResponse.encode(response).finish());
     });
   });
-  const told: string[] = [];
-  ask(7500, { onOutdated: (reason) => told.push(reason), onSetBack: (reason) => told.push(reason) });
+  const reported: string[] = [];
+  ask(7500, { onOutdated: (reason) => reported.push(reason), onSetBack: (reason) => reported.push(reason) });
   for (self of [undefined, helloOf('n3'), helloOf('n2', { clusterId: 'other' })]) env.advance(5_000);
-  expect(told).toEqual([]);
+  expect(reported).toEqual([]);
   self = helloOf('n2');
   env.advance(5_000);
-  expect(told[0]).toBe('older');
+  expect(reported[0]).toBe('older');
 });
 
 test('both ends exchange watermarks, and keep the newest one of the current store', async () => {

@@ -106,7 +106,7 @@ interface Measured {
 export class AccrualLiveness implements Liveness {
   readonly #dependencies: Required<AccrualLivenessDependencies>;
   #peers: readonly string[];
-  readonly #lookMs: number;
+  readonly #pollMs: number;
   readonly #detector: FailureDetector;
   readonly #measured = new Map<string, Measured>();
   readonly #listeners: ((change: LivenessChange) => void)[] = [];
@@ -116,7 +116,7 @@ export class AccrualLiveness implements Liveness {
     const deps = { board: noVerdictBoard, askToProbe: () => {}, ...dependencies };
     this.#dependencies = deps;
     this.#peers = options.peers;
-    this.#lookMs = options.lookMs ?? 100;
+    this.#pollMs = options.lookMs ?? 100;
     this.#detector = new FailureDetector(
       { hearsay: deps.board },
       {
@@ -129,7 +129,7 @@ export class AccrualLiveness implements Liveness {
         probeTimeoutMs: 500,
         suspicionMs: 5_000,
         watchedMax: 32,
-        lookMs: this.#lookMs,
+        lookMs: this.#pollMs,
         stallMs: 1_000,
         ...options,
       },
@@ -160,7 +160,7 @@ export class AccrualLiveness implements Liveness {
   start(): void {
     assert(this.#timer === undefined, 'the failure detector can be started only once');
     this.#detector.start(this.#nowMs);
-    this.#timer = this.#dependencies.env.timers.every(this.#lookMs, () =>
+    this.#timer = this.#dependencies.env.timers.every(this.#pollMs, () =>
       this.#act(this.#detector.look(this.#nowMs)),
     );
   }

@@ -96,33 +96,33 @@ async function startWithLost() {
   const parts = { hints: store.hints, peers, local: {}, coordinator: {} };
   const replay = replayHints(foundation, parts as unknown as Parameters<typeof replayHints>[1], config);
   replay.start();
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     env.advance(500);
     for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
   };
-  return { foundation, given, look, store, name, replay };
+  return { foundation, given, look: poll, store, name, replay };
 }
 
 test('hints for a lost member go to the other replicas', async () => {
-  const { foundation, given, look, store, name, replay } = await startWithLost();
+  const { foundation, given, look: poll, store, name, replay } = await startWithLost();
   const { layout } = foundation;
   const { present } = layout.map;
-  await look();
+  await poll();
   expect(given.filter((call) => call.endsWith(lost))).toEqual([]);
   given.length = 0;
   const change = { step: 'tidy', other: present, without: [lost] } as const;
   layout.adopt({ ...layout.map, number: 2, change });
-  await look();
+  await poll();
   // It stays a replica until the next change replaces it.
   expect(given).toEqual([]);
   layout.adopt({ ...layout.map, number: 3, change: { ...change, step: 'copy' } });
-  await look();
+  await poll();
   expect([given.sort(), store.hints.get(lost, keyOf(name))]).toEqual([['merge n3', 'merge n4'], undefined]);
   await replay.stop();
 });
 
 test('hints for a lost member also reach its successor', async () => {
-  const { foundation, given, look, store, name, replay } = await startWithLost();
+  const { foundation, given, look: poll, store, name, replay } = await startWithLost();
   const { layout } = foundation;
   const { present } = layout.map;
   const members = present.members.map((member) =>
@@ -130,7 +130,7 @@ test('hints for a lost member also reach its successor', async () => {
   );
   const change = { step: 'copy', other: { ...present, members }, without: [lost] } as const;
   layout.adopt({ ...layout.map, number: 2, change });
-  await look();
+  await poll();
   expect(given.sort()).toEqual(['merge n3', 'merge n4', 'merge n5']);
   expect(store.hints.get(lost, keyOf(name))).toBeUndefined();
   await replay.stop();

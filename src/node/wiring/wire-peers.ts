@@ -52,7 +52,7 @@ export function wirePeers(
         identity,
         exchangeLog,
         learnFrom: onNewerMap,
-        onValidStore: (peer) => formats.greeted(peer),
+        onValidStore: (peer) => formats.checkHandshake(peer),
       }),
       ...approversOf(identity, layout),
       arrivedMs: () => background.arrivedMs,

@@ -52,7 +52,7 @@ export function wireServices(
       config.limits,
     ),
     bucketService(buckets),
-    clusterService({ administration, carried: { ...config.limits, ...config.peers }, layout }),
+    clusterService({ administration, sizeLimits: { ...config.limits, ...config.peers }, layout }),
     accessService({ clock: env.clock, administration, layout }),
     operationService({
       self: config.node,

@@ -14,7 +14,7 @@ import { type RecoveredCluster, type RecoveryRequest, type Rejection, rejected }
 
 export interface RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
-  readonly next: Pick<NextMap, 'decide' | 'tell'>;
+  readonly next: Pick<NextMap, 'decide' | 'notify'>;
   /** Returns the handshake of another member's current process, or `undefined` if the member is down. */
   readonly handshakeOf: (node: NodeId) => Hello | undefined;
   readonly fetcher: Pick<MapFetcher, 'responds'>;
@@ -87,7 +87,7 @@ async function syncSurvivors(
     const survivors = membersOf(map)
       .map(({ id }) => id)
       .filter((id) => !lost.includes(id));
-    const level = [layout.self.id, ...(await next.tell(map, survivors))];
+    const level = [layout.self.id, ...(await next.notify(map, survivors))];
     // A survivor had a newer map, which may have different members.
     if (layout.map !== map) continue;
     const behind = survivors.find((id) => !level.includes(id));

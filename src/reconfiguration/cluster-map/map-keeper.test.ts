@@ -105,10 +105,10 @@ test('accepts only newer maps of the same cluster from peers', async () => {
   expect(await voteOnMap({ number: 2, ballot: 1, map: encodeMap(mapWith(3)) }, context)).toMatchObject({
     $case: 'error',
   });
-  const told = tellMap({ map: encodeMap(mapWith(2)) }, context);
+  const reported = tellMap({ map: encodeMap(mapWith(2)) }, context);
   await tick();
   writes[0]?.stored();
-  expect(await told).toEqual({ $case: 'toldMap', value: { map: encodeMap(mapWith(2)) } });
+  expect(await reported).toEqual({ $case: 'toldMap', value: { map: encodeMap(mapWith(2)) } });
   await expect(keeper.take(mapWith(2, { lost: [1] }))).rejects.toThrow(
     'two different cluster maps have version 2',
   );

@@ -80,15 +80,15 @@ export class NextMap {
     const { map } = outcome;
     const [were, now] = [idsOf(present), idsOf(map)];
     // Notify removed nodes before this node closes its links to them. They exit when they receive the map.
-    await this.tell(map, without(were, now));
+    await this.notify(map, without(were, now));
     // Notify all members concurrently, because a request between two members blocks until both have the map. The exception is new
     // members, which this node can reach only after adopting the map itself.
     await Promise.all([
-      this.tell(
+      this.notify(
         map,
         now.filter((id) => were.includes(id)),
       ),
-      keeper.take(map).then(() => this.tell(map, without(now, were))),
+      keeper.take(map).then(() => this.notify(map, without(now, were))),
     ]);
     return { kind: 'decided', map, isOwn: encodeMap(map) === encodeMap(next) };
   }
@@ -122,11 +122,11 @@ export class NextMap {
   }
 
   /** Sends a map to the given members and returns those that have adopted it or a newer one. */
-  async tell(map: ClusterMap, nodes: Iterable<NodeId>): Promise<readonly NodeId[]> {
+  async notify(map: ClusterMap, nodes: Iterable<NodeId>): Promise<readonly NodeId[]> {
     const { layout, ask, keeper } = this.#deps;
     const text = encodeMap(map);
     const taken: NodeId[] = [];
-    const tellOne = async (node: NodeId): Promise<void> => {
+    const notifyOne = async (node: NodeId): Promise<void> => {
       if (node === layout.self.id) return;
       const response = await ask(node, 'tellMap', { map: text });
       const theirs = response.kind === 'reply' ? decodeMap(response.value.map) : undefined;
@@ -134,7 +134,7 @@ export class NextMap {
       taken.push(node);
       if (theirs.number > layout.map.number) await keeper.take(theirs);
     };
-    await Promise.all([...nodes].map(tellOne));
+    await Promise.all([...nodes].map(notifyOne));
     return taken;
   }
 

@@ -35,7 +35,7 @@ async function startMember() {
   layout.map = { ...common, number: 1, present, change: undefined };
   const adopt = (members: readonly MapMember[]): void => {
     layout.map = { ...layout.map, number: layout.map.number + 1, present: { members, buckets: [] } };
-    for (const told of listeners) told();
+    for (const reported of listeners) reported();
   };
   return { network, waiting, layout, adopt, port: listener.port };
 }

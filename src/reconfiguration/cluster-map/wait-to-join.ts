@@ -64,7 +64,7 @@ class WaitToJoin {
   readonly #options: WaitToJoinOptions;
   readonly #found = Promise.withResolvers<ClusterMap>();
   readonly #streams = new Map<string, FrameStream>();
-  readonly #told = new Set<string>();
+  readonly #reported = new Set<string>();
   #newest: ClusterMap | undefined;
   #cancelProbe: (() => void) | undefined;
   #closed = false;
@@ -93,8 +93,8 @@ class WaitToJoin {
     stream.onFrame((frame) => this.#heard(frame));
     stream.onClose((error) => {
       this.#streams.delete(name);
-      if (error !== undefined && !this.#told.has(name)) {
-        this.#told.add(name);
+      if (error !== undefined && !this.#reported.has(name)) {
+        this.#reported.add(name);
         this.#options.onUnreachable(address, error.message);
       }
       this.#deps.env.timers.after(redialMs, () => this.#dial(address));

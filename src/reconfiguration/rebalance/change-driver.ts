@@ -25,7 +25,7 @@ export interface ChangeDriverDependencies extends AddressRecorderDependencies {
   readonly onError: (error: unknown) => void;
 }
 
-const lookMs = 500;
+const pollMs = 500;
 /** A voter polls this much less often for each available voter that has a lower ID than its own. */
 const fallbackMs = 5_000;
 
@@ -48,7 +48,7 @@ export class ChangeDriver implements BackgroundService {
   }
 
   start(): void {
-    this.#tasks.after(lookMs * (1 + this.#deps.env.random.fraction() / 2), async (signal) => {
+    this.#tasks.after(pollMs * (1 + this.#deps.env.random.fraction() / 2), async (signal) => {
       try {
         await this.#pollIfDue();
         if (!signal.aborted) await this.#addresses.record();
@@ -76,10 +76,10 @@ export class ChangeDriver implements BackgroundService {
     const nowMs = env.clock.monotonicMs();
     if (nowMs - this.#lookedMs < before * fallbackMs) return;
     this.#lookedMs = nowMs;
-    await this.#look(map);
+    await this.#poll(map);
   }
 
-  async #look(map: ClusterMap): Promise<void> {
+  async #poll(map: ClusterMap): Promise<void> {
     const { next, layout } = this.#deps;
     const reports = this.#reports;
     await this.#spread(map);
@@ -117,6 +117,6 @@ export class ChangeDriver implements BackgroundService {
     const missing = membersOf(map)
       .map(({ id }) => id)
       .filter((id) => id !== self.id && !nodes.has(id) && this.#deps.peers.isUp(id));
-    for (const node of await this.#deps.next.tell(map, missing)) nodes.add(node);
+    for (const node of await this.#deps.next.notify(map, missing)) nodes.add(node);
   }
 }

@@ -107,8 +107,8 @@ interface Peer {
 }
 
 /** Bounds for the interval at which the scheduler polls for a peer that is due. */
-const lookMsMin = 10;
-const lookMsMax = 500;
+const pollMsMin = 10;
+const pollMsMax = 500;
 /** The minimum average time between exchanges. It caps the exchange rate in clusters with many peers. */
 const exchangeMsMin = 20;
 /** The retry delay after a failed exchange, as a fraction of the interval. */
@@ -155,8 +155,8 @@ export class AntiEntropy implements BackgroundService {
     if (!this.#options.enabled) return;
     this.#isStarted = true;
     for (const peer of this.#peers) peer.dueMs = this.#randomlyMs(1);
-    const lookMs = Math.max(lookMsMin, Math.min(lookMsMax, this.#options.intervalMs / 10));
-    this.#tasks.every(lookMs, () => this.#look());
+    const pollMs = Math.max(pollMsMin, Math.min(pollMsMax, this.#options.intervalMs / 10));
+    this.#tasks.every(pollMs, () => this.#poll());
   }
 
   /** Stops scheduling exchanges, and resolves once any running exchange has been interrupted. The store can then be closed. */
@@ -217,7 +217,7 @@ export class AntiEntropy implements BackgroundService {
     return this.#deps.peers.isUp(peer) && !this.#deps.storeRebuild.isCopying;
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     // Requested exchanges take priority.
     if (this.#underWay > 0) return;
     const nowMs = this.#deps.env.clock.monotonicMs();

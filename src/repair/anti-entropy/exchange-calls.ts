@@ -53,8 +53,8 @@ export function exchangeCalls(
       if (hashes === undefined) {
         return replicaError(ReplicaError_Kind.KIND_INVALID, `invalid parents for tree level ${level}`);
       }
-      const told = place && { log: place.log, logPosition: place.position };
-      return { $case: 'treeHashes', value: { ready: true, hashes, ...told } };
+      const reported = place && { log: place.log, logPosition: place.position };
+      return { $case: 'treeHashes', value: { ready: true, hashes, ...reported } };
     },
 
     listLeaf: (call, { node }) => {
@@ -78,14 +78,14 @@ export function exchangeCalls(
       // Raise the durable watermark, so that peers that rely on this exchange can detect a rollback to an earlier state.
       await identity.saveHighWater(identity.highWaterMicros + 1);
       const [caller, ownerClass] = [nodeId(node), replication as OwnerClass];
-      const told = history.historyFor(
+      const reported = history.historyFor(
         caller,
         ownerClass,
         trees.sharedPartitions(caller, ownerClass, 'held-by-peer'),
       );
       return {
         $case: 'comparisonEnded',
-        value: { storedMark: identity.storedMark, ...told, ...closing.ownStore },
+        value: { storedMark: identity.storedMark, ...reported, ...closing.ownStore },
       };
     },
   };

@@ -85,13 +85,13 @@ test('an exchange confirms earlier records immediately, then makes them collecta
 test('fences a store that is relied on, even after a restart', async () => {
   const opened = await open();
   const setBack = { ...handshake, generation: 2, openedAtMark: 99 };
-  expect(opened.log.greeted(b, setBack)).toBeUndefined();
+  expect(opened.log.checkHandshake(b, setBack)).toBeUndefined();
   await mature(opened);
   for (const { log } of [opened, await open(opened.engine)]) {
-    expect(log.greeted(b, setBack)).toContain('older than deletions');
-    expect(log.greeted(b, handshake)).toBeUndefined();
-    expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 100 })).toBeUndefined();
-    expect(log.greeted(b, { ...handshake, replicaId: 9, openedAtMark: 0 })).toBeUndefined();
+    expect(log.checkHandshake(b, setBack)).toContain('older than deletions');
+    expect(log.checkHandshake(b, handshake)).toBeUndefined();
+    expect(log.checkHandshake(b, { ...handshake, generation: 2, openedAtMark: 100 })).toBeUndefined();
+    expect(log.checkHandshake(b, { ...handshake, replicaId: 9, openedAtMark: 0 })).toBeUndefined();
     expect(log.of(three, [b]).collectableBeforeMs).toBe(1_000);
     expect(log.latestMs).toBeGreaterThanOrEqual(2_610);
   }
@@ -100,7 +100,7 @@ test('fences a store that is relied on, even after a restart', async () => {
 test('discards immature exchanges when a peer returns with a different store', async () => {
   const { log, time } = await open();
   log.told(b, three, { startedAtMs: 1_000, process, peerMark: 100 });
-  expect(log.greeted(b, { ...handshake, generation: 2, openedAtMark: 99 })).toBeUndefined();
+  expect(log.checkHandshake(b, { ...handshake, generation: 2, openedAtMark: 99 })).toBeUndefined();
   expect(log.of(three, [b]).confirmedBeforeMs).toBeUndefined();
   for (time.ms = 1_000; time.ms < 5_000; time.ms += 100) await log.advance();
   expect(log.of(three, [b]).collectableBeforeMs).toBeUndefined();
@@ -109,16 +109,16 @@ test('discards immature exchanges when a peer returns with a different store', a
 test('the store of a non-replica may hold unseen writes, but a store that no member has cannot', async () => {
   const { log } = await open();
   expect([log.mayBeElsewhere(8, [b]), log.isElsewhere(8, [b])]).toEqual([true, false]);
-  log.greeted(b, handshake);
-  log.greeted(c, { ...handshake, replicaId: 8 });
+  log.checkHandshake(b, handshake);
+  log.checkHandshake(c, { ...handshake, replicaId: 8 });
   expect([7, 8, 9].map((id) => log.mayBeElsewhere(id, [b]))).toEqual([false, true, false]);
   expect([7, 8, 9].map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, false]);
 });
 
 test('recognizes a store by its next ID after it has used up its epochs', async () => {
   const { log } = await open();
-  log.greeted(b, handshake);
-  log.greeted(c, { ...handshake, replicaId: 8, formerReplicaId: 9 });
+  log.checkHandshake(b, handshake);
+  log.checkHandshake(c, { ...handshake, replicaId: 8, formerReplicaId: 9 });
   const next = [7, 8, 9, 10].map((id) => nextReplicaId(nextReplicaId(id)));
   expect(next.map((id) => log.mayBeElsewhere(id, [b]))).toEqual([false, true, true, false]);
   expect(next.map((id) => log.isElsewhere(id, [b]))).toEqual([false, true, true, false]);
@@ -129,8 +129,8 @@ test('a new cluster map discards all exchanges, even across a restart, but keeps
   const opened = await open(new ControlledEngine(), 1_000, others);
   const { log, engine, time, commit } = opened;
   const setBack = { ...handshake, generation: 2, openedAtMark: 99 };
-  log.greeted(b, handshake);
-  log.greeted(c, { ...handshake, replicaId: 8 });
+  log.checkHandshake(b, handshake);
+  log.checkHandshake(c, { ...handshake, replicaId: 8 });
   await mature(opened);
   time.ms = 4_000;
   log.told(b, three, { startedAtMs: 3_900, process, peerMark: 200 });
@@ -142,9 +142,9 @@ test('a new cluster map discards all exchanges, even across a restart, but keeps
     deletableBeforeMs: undefined,
   };
   expect(log.of(three, [b])).toMatchObject(nothing);
-  expect(log.greeted(b, setBack)).toContain('older than deletions');
+  expect(log.checkHandshake(b, setBack)).toContain('older than deletions');
   // This is an earlier disk of the node, whose ID was never relied on.
-  expect(log.greeted(b, { ...setBack, replicaId: 17 })).toContain('older than deletions');
+  expect(log.checkHandshake(b, { ...setBack, replicaId: 17 })).toContain('older than deletions');
   expect(log.isElsewhere(8, [b])).toBe(true);
   for (time.ms = 4_000; time.ms < 8_000; time.ms += 100) await log.advance();
   expect(log.of(three, [b])).toMatchObject(nothing);
@@ -154,7 +154,7 @@ test('a new cluster map discards all exchanges, even across a restart, but keeps
   await commit.flush();
   const next = await open(engine, 9_000, [b, c], 'second');
   expect(next.log.of(three, [b]).confirmedBeforeMs).toBe(7_900);
-  expect(next.log.greeted(b, setBack)).toContain('older than deletions');
+  expect(next.log.checkHandshake(b, setBack)).toContain('older than deletions');
 
   // A node that has left doesn't block collection.
   others.pop();

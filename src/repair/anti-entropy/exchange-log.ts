@@ -172,7 +172,7 @@ export class ExchangeLog {
    * Checks the store in a peer's handshake. Returns a reason if the store must be rejected. Otherwise, discards any exchanges that
    * the store invalidates.
    */
-  greeted(node: NodeId, store: HandshakeStore): string | undefined {
+  checkHandshake(node: NodeId, store: HandshakeStore): string | undefined {
     // Check a known store only against its own fence, not the node's. The node's fence relies on the wall clock and could reject a
     // valid store.
     const isKnown = this.#knownStoreIds.get(node)?.includes(store.replicaId) === true;
@@ -209,10 +209,10 @@ export class ExchangeLog {
   }
 
   /** Adopts another node's fences, and resolves once they are durable. Rejects with EngineError. */
-  async takeFences(told: readonly FencedStore[]): Promise<void> {
+  async takeFences(reported: readonly FencedStore[]): Promise<void> {
     const stored: Promise<void>[] = [];
     for (const { id: node } of this.#deps.layout.others) {
-      const fences = told.filter((fence) => fence.node === node);
+      const fences = reported.filter((fence) => fence.node === node);
       const before = this.#knownStoreIds.get(node) ?? [];
       const ever = [...before];
       // If the order of a node's stores is unknown, assume that the ones this node has seen directly are the newest. The order

@@ -51,7 +51,7 @@ test('a new map keeps the trees of remaining partitions, builds new ones and dro
   const held = { now: [0, 1] };
   const node = await TreeNode.open(engine, { layout: layoutOf(held) });
   await fill(node);
-  for (let look = 0; look < 2; look++) {
+  for (let poll = 0; poll < 2; poll++) {
     node.fire('store');
     await node.rest();
     await node.commit.flush();

@@ -51,7 +51,7 @@ function transfer(
     },
     exchanges: {
       fences: () => fences,
-      takeFences: async (told: FencedStore[]) => void takenFences.push(...told),
+      takeFences: async (reported: FencedStore[]) => void takenFences.push(...reported),
     },
     acceptor: { learn: async (...call: unknown[]) => void learned.push(call) },
   } as unknown as HistoryTransferDependencies);
@@ -75,12 +75,12 @@ test('sends collection progress only to a future replica, and only for the parti
 
 test('the receiver starts rejecting earlier hints, unless it already knew the progress', async () => {
   const { made, collected, takenFences } = transfer('both');
-  const told = [
+  const reported = [
     { partition: zero, diedAt: 100 },
     { partition: one, diedAt: 201 },
     { partition: two, diedAt: 7 },
   ];
-  await made.take(three, { ...nothing, collected: told, fences: sentFences });
+  await made.take(three, { ...nothing, collected: reported, fences: sentFences });
   expect(takenFences).toEqual(fences);
   expect([...collected.values()]).toEqual([
     { mark: 5, diedMicros: 100 },

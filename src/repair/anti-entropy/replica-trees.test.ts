@@ -340,10 +340,10 @@ test('leaves no trace in the trees of a record removed between a replication cha
   const place = places(20).find(({ bucket }) => bucket.replication === 2) as BucketPlace;
   await node.put(place, 'value', synced);
   await node.rest();
-  const look = Promise.withResolvers<void>();
+  const poll = Promise.withResolvers<void>();
   const entries = engine.entries.bind(engine);
   engine.entries = async function* (range) {
-    await look.promise;
+    await poll.promise;
     yield* entries(range);
   };
   layout.buckets.set('two', stableOwnerClass(3));
@@ -353,7 +353,7 @@ test('leaves no trace in the trees of a record removed between a replication cha
   const removed = node.pending.remove(place, () => true);
   if (removed.kind !== 'removed') throw new Error(removed.kind);
   await removed.stored;
-  look.resolve();
+  poll.resolve();
   await node.rest();
   expect(node.leaves()).toEqual(await node.leavesOnDisk());
 });

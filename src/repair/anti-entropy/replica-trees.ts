@@ -83,7 +83,7 @@ export class ReplicaTrees implements BackgroundService {
   #reading = false;
   #started = false;
   #stopped = false;
-  #looks = 0;
+  #polls = 0;
   #nextRound = 0;
   #rebuilt = 0;
   #keysRead = 0;
@@ -141,12 +141,12 @@ export class ReplicaTrees implements BackgroundService {
     this.#nextRound = Math.floor(env.random.fraction() * this.#held.all.length);
     this.#readIncomplete();
     this.#storeTimer = env.timers.every(this.#options.storeEveryMs, () => {
-      this.#looks++;
+      this.#polls++;
       // Fault injection. This is safe because any partition may be reread at any time.
       if (env.rarePath('tree-read-needlessly')) this.#rebuildNext();
       // Fault injection. Saving early is safe: pending writes reach the disk before the trees, and unsynced writes are flushed.
       const early = env.rarePath('tree-stored-early');
-      this.#storing ??= storeQuiet(this.#deps, this.#held, this.#looks - (early ? 0 : 2))
+      this.#storing ??= storeQuiet(this.#deps, this.#held, this.#polls - (early ? 0 : 2))
         .catch(onError)
         .finally(() => {
           this.#storing = undefined;
@@ -185,7 +185,7 @@ export class ReplicaTrees implements BackgroundService {
     await this.#working;
     await this.#storing;
     try {
-      await storeQuiet(this.#deps, this.#held, this.#looks, Number.POSITIVE_INFINITY);
+      await storeQuiet(this.#deps, this.#held, this.#polls, Number.POSITIVE_INFINITY);
     } catch (error) {
       // It's enough to report the error, because any trees that weren't saved are rebuilt at the next startup.
       this.#deps.onError(error);
@@ -208,7 +208,7 @@ export class ReplicaTrees implements BackgroundService {
     const held = this.#held.of(place.partition);
     if (held === undefined || before === after) return;
     if (held.stored) this.#forget(held);
-    held.changedAt = this.#looks;
+    held.changedAt = this.#polls;
     if (!sync) held.unsynced = true;
     const { rebuild, doubted } = held;
     // The old record was hashed into the wrong tree. After this write, `hasRecordsOf` may not detect that, so force a rebuild.

@@ -37,6 +37,6 @@ export async function storeQuiet(
 }
 
 /** Whether the partition's trees are complete, not yet saved, and unchanged since periodic check number `look`. */
-function isQuiet(held: HeldPartition, look: number): boolean {
-  return isComplete(held) && !held.stored && held.changedAt <= look && held.emptying === undefined;
+function isQuiet(held: HeldPartition, poll: number): boolean {
+  return isComplete(held) && !held.stored && held.changedAt <= poll && held.emptying === undefined;
 }

@@ -18,11 +18,11 @@ test('stores a hint for each replica while all are down, and replays them when t
   expect(written(await store.write('k', 'v')).hinted).toBe(2);
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look, replayed } = startReplay(store.hints, targets);
-  await look();
+  const { look: poll, replayed } = startReplay(store.hints, targets);
+  await poll();
   expect([targets.a.values('k'), targets.b.values('k'), replayed]).toEqual([['v'], [], ['a 1']]);
   targets.b.up = true;
-  await look();
+  await poll();
   expect([targets.b.values('k'), replayed, store.hints.bytes]).toEqual([['v'], ['a 1', 'b 1'], 0]);
 });
 
@@ -31,8 +31,8 @@ test('hints survive a restart', async () => {
   await before.write('k', 'v');
   const after = await openStore(before.engine);
   const targets = { a: new Target(), b: new Target() };
-  const { look } = startReplay(after.hints, targets);
-  await look();
+  const { look: poll } = startReplay(after.hints, targets);
+  await poll();
   expect([targets.a.values('k'), targets.b.values('k'), after.hints.bytes]).toEqual([['v'], ['v'], 0]);
 });
 
@@ -41,12 +41,12 @@ test('keeps and retries an unconfirmed hint', async () => {
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
   targets.a.response = 'unreachable';
-  const { look } = startReplay(store.hints, targets);
-  await look();
-  await look();
+  const { look: poll } = startReplay(store.hints, targets);
+  await poll();
+  await poll();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count]).toEqual([2, 1]);
   targets.a.response = 'confirmed';
-  await look();
+  await poll();
   expect([targets.a.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
@@ -57,9 +57,9 @@ test('a rejected hint does not block later hints', async () => {
   targets.a.before = async (recordKey) => {
     targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'refused' : 'confirmed';
   };
-  const { look, replayed, refused: rejected } = startReplay(store.hints, targets, { inFlightMax: 1 });
-  await look();
-  await look();
+  const { look: poll, replayed, refused: rejected } = startReplay(store.hints, targets, { inFlightMax: 1 });
+  await poll();
+  await poll();
   expect([targets.a.values('k1'), targets.a.values('k2'), targets.a.values('k3')]).toEqual([
     [],
     ['v'],
@@ -77,10 +77,10 @@ test('backs off from a target that rejects every hint, until it accepts one or g
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   targets.a.response = 'refused';
-  const { look, refused: rejected } = startReplay(store.hints, targets);
+  const { look: poll, refused: rejected } = startReplay(store.hints, targets);
   const triesWithin = async (seconds: number): Promise<number> => {
     const before = targets.a.deliveries;
-    for (let i = 0; i < 2 * seconds; i++) await look();
+    for (let i = 0; i < 2 * seconds; i++) await poll();
     return (targets.a.deliveries - before) / 2;
   };
   // The attempts are at 0.5, 1.5, 3.5, 7.5, 15.5, 31.5 and 61.5 seconds, and then every 30 seconds.
@@ -89,17 +89,17 @@ test('backs off from a target that rejects every hint, until it accepts one or g
   expect(await triesWithin(60)).toBe(2);
   expect(rejected.length).toBe(18);
   targets.a.up = false;
-  await look();
+  await poll();
   targets.a.up = true;
   expect(await triesWithin(3)).toBe(2);
   // Once k1 is repaired, the target accepts a hint, which resets the backoff.
   targets.a.before = async (recordKey) => {
     targets.a.response = Buffer.from(recordKey).toString().endsWith('k1') ? 'confirmed' : 'refused';
   };
-  await look();
+  await poll();
   expect([targets.a.values('k1'), store.hints.targets().get(a)?.count]).toEqual([['v'], 1]);
   const before = targets.a.deliveries;
-  await look();
+  await poll();
   expect(targets.a.deliveries).toBe(before + 1);
 });
 
@@ -112,10 +112,10 @@ test('resends a hint that was replaced while in flight', async () => {
     targets.a.before = () => Promise.resolve();
     await store.write('k', 'new', first.context);
   };
-  const { look } = startReplay(store.hints, targets);
-  await look();
+  const { look: poll } = startReplay(store.hints, targets);
+  await poll();
   expect([targets.a.values('k'), store.hints.targets().get(a)?.count]).toEqual([['old'], 1]);
-  await look();
+  await poll();
   expect([targets.a.values('k'), store.hints.targets().get(a)]).toEqual([['new'], undefined]);
 });
 
@@ -125,15 +125,15 @@ test('a duplicate delivery changes nothing, and the hint is eventually removed',
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   const env = new FakeEnv();
-  const { look, replayed } = startReplay(store.hints, targets, { env });
+  const { look: poll, replayed } = startReplay(store.hints, targets, { env });
   env.rarePaths.add('hint-delivered-twice');
-  await look();
+  await poll();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count, replayed]).toEqual([2, 2, []]);
   env.rarePaths.clear();
   env.rarePaths.add('hint-batch-of-one');
-  await look();
+  await poll();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count, replayed]).toEqual([3, 1, ['a 1']]);
-  await look();
+  await poll();
   expect([targets.a.values('k1'), targets.a.values('k2')]).toEqual([['v'], ['v']]);
   expect(store.hints.targets().get(a)).toBe(undefined);
 });
@@ -144,14 +144,14 @@ test('a stop waits for the in-flight hint and sends no more', async () => {
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   let stopped: Promise<void> | undefined;
-  const { look, replay, errors } = startReplay(store.hints, targets, { inFlightMax: 1 });
+  const { look: poll, replay, errors } = startReplay(store.hints, targets, { inFlightMax: 1 });
   targets.a.before = async () => {
     stopped ??= replay.stop();
   };
-  await look();
+  await poll();
   await stopped;
   await store.engine.close();
-  await look();
+  await poll();
   expect([targets.a.deliveries, errors]).toEqual([1, []]);
 });
 
@@ -190,8 +190,8 @@ test('sends the oldest hints first, up to the in-flight limit', async () => {
       };
     });
   };
-  const { look, replay } = startReplay(store.hints, targets, { inFlightMax: 2 });
-  const looking = look();
+  const { look: poll, replay } = startReplay(store.hints, targets, { inFlightMax: 2 });
+  const looking = poll();
   while (order.length < 2) await new Promise((resolve) => setImmediate(resolve));
   for (let i = 0; i < 20; i++) await new Promise((resolve) => setImmediate(resolve));
   expect(order).toEqual(['c', 'b']);
@@ -207,13 +207,13 @@ test('limits the bytes per second to a target, and charges the background thrott
   for (const name of ['k1', 'k2', 'k3']) await store.write(name, 'x'.repeat(5_000));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look, granted } = startReplay(store.hints, targets, { bytesPerSecond: 5_000 });
-  await look();
+  const { look: poll, granted } = startReplay(store.hints, targets, { bytesPerSecond: 5_000 });
+  await poll();
   // The first hint is charged in full, so the second waits for one second.
   expect(targets.a.deliveries).toBe(1);
-  await look(1_000);
+  await poll(1_000);
   expect(targets.a.deliveries).toBe(2);
-  await look(1_000);
+  await poll(1_000);
   expect([targets.a.deliveries, store.hints.targets().get(a)]).toEqual([3, undefined]);
   expect(granted.length).toBe(3);
   expect(granted.every((bytes) => bytes > 5_000)).toBe(true);
@@ -224,8 +224,8 @@ test('a stop does not wait for the rate limit', async () => {
   for (const name of ['k1', 'k2']) await store.write(name, 'x'.repeat(5_000));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look, replay } = startReplay(store.hints, targets, { bytesPerSecond: 10 });
-  await look();
+  const { look: poll, replay } = startReplay(store.hints, targets, { bytesPerSecond: 10 });
+  await poll();
   await replay.stop();
   expect([targets.a.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
 });
@@ -236,8 +236,8 @@ test('drops and counts a hint that may be older than tombstones that its target 
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   targets.a.response = 'outdated';
-  const { look, dropped, replayed } = startReplay(store.hints, targets);
-  await look();
+  const { look: poll, dropped, replayed } = startReplay(store.hints, targets);
+  await poll();
   expect([dropped, replayed, store.hints.targets().get(a)]).toEqual([['a outdated'], [], undefined]);
 });
 
@@ -250,13 +250,13 @@ test('logs dropped hints for acknowledged writes per target, once a minute and a
   targets.b.up = false;
   targets.a.response = 'outdated';
   targets.b.response = 'outdated';
-  const { look, replay, dropped, countedDropped } = startReplay(store.hints, targets);
-  await look();
+  const { look: poll, replay, dropped, countedDropped } = startReplay(store.hints, targets);
+  await poll();
   expect([dropped.length, countedDropped]).toEqual([3, []]);
-  await look(60_000);
+  await poll(60_000);
   expect(countedDropped).toEqual(['a 2']);
   targets.b.up = true;
-  await look();
+  await poll();
   await replay.stop();
   expect([dropped.length, countedDropped]).toEqual([5, ['a 2', 'b 2']]);
 });
@@ -268,15 +268,15 @@ test('a write that only this node knows is sent with the watermark from its firs
   const targets = { a: new Target(), b: new Target() };
   targets.a.response = 'unreachable';
   targets.b.up = false;
-  const { look } = startReplay(store.hints, targets, { inFlightMax: 1, homes: [a, b] });
-  await look();
+  const { look: poll } = startReplay(store.hints, targets, { inFlightMax: 1, homes: [a, b] });
+  await poll();
   expect(targets.a.marks).toEqual([42]);
   // From here on, the other target's hint could predate a deletion, so it records the current watermark.
   expect(store.hints.get(b, keyOf('k'))).toMatchObject({ unsent: false, receiverMark: 42 });
   expect(store.hints.get(b, keyOf('x'))).toMatchObject({ unsent: true, receiverMark: 7 });
   // A hint that another node has already seen keeps its original watermark.
   targets.a.response = 'confirmed';
-  await look();
+  await poll();
   expect(targets.a.marks.slice(1).sort()).toEqual([3, 42, 42]);
 });
 
@@ -286,7 +286,7 @@ test('a queued hint uses the watermark from when the hint for another target was
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   let heard = 42;
-  const { look } = startReplay(store.hints, targets, {
+  const { look: poll } = startReplay(store.hints, targets, {
     markOf: () => heard,
     // While the hint for `a` waits for the throttle, the hint for `b` is sent.
     take: async () => {
@@ -294,7 +294,7 @@ test('a queued hint uses the watermark from when the hint for another target was
       heard = 50;
     },
   });
-  await look();
+  await poll();
   expect(targets.a.marks).toEqual([42]);
 });
 
@@ -310,12 +310,12 @@ test('hints expire while their target is down, unless they counted toward an ack
   const startedMicros = Date.now() * 1_000;
   const env = new FakeEnv();
   const wallMicros = (): number => startedMicros + env.clock.monotonicMs() * 1_000;
-  const { look, dropped } = startReplay(store.hints, targets, { env, wallMicros, ageMsMax: 60_000 });
-  await look(50_000);
+  const { look: poll, dropped } = startReplay(store.hints, targets, { env, wallMicros, ageMsMax: 60_000 });
+  await poll(50_000);
   expect(dropped).toEqual([]);
-  await look(11_000);
+  await poll(11_000);
   // Run the next sweep.
-  await look(4_000);
+  await poll(4_000);
   expect(dropped).toEqual(['a too-old']);
   expect([store.hints.targets().get(a)?.count, store.hints.targets().get(b)?.count]).toEqual([1, 2]);
 });
@@ -331,22 +331,22 @@ test('only one expiry sweep reads the hints that never expire', async () => {
   const env = new FakeEnv();
   let setBackMicros = 0;
   const wallMicros = (): number => startedMicros + env.clock.monotonicMs() * 1_000 - setBackMicros;
-  const { look, dropped } = startReplay(store.hints, targets, { env, wallMicros, ageMsMax: 60_000 });
-  await look(64_000);
-  await look(3_000);
+  const { look: poll, dropped } = startReplay(store.hints, targets, { env, wallMicros, ageMsMax: 60_000 });
+  await poll(64_000);
+  await poll(3_000);
   const read = vi.spyOn(store.hints, 'at');
-  await look(3_000);
+  await poll(3_000);
   expect(read).toHaveBeenCalledTimes(0);
   // The sweep still finds later hints.
   await keep(store, 'k3', record, { target: b });
-  await look(3_000);
+  await poll(3_000);
   expect([dropped, read.mock.calls.length]).toEqual([['b too-old'], 1]);
   // It also finds hints that sort earlier because the clock jumped back.
   setBackMicros = 100_000_000;
-  await look(3_000);
+  await poll(3_000);
   setBackMicros = 0;
   read.mockClear();
-  await look(3_000);
+  await poll(3_000);
   expect(read.mock.calls.map(([node]) => node).sort()).toEqual([a, b, b, b]);
   read.mockRestore();
 });
@@ -367,8 +367,8 @@ test('sends a misplaced hint to the current replicas, and removes it once all ha
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.a.up = false;
   targets.c.response = 'unreachable';
-  const { look } = startReplay(store.hints, targets, { homes: [b, c] });
-  await look();
+  const { look: poll } = startReplay(store.hints, targets, { homes: [b, c] });
+  await poll();
   expect([targets.a.deliveries, targets.b.values('k'), store.hints.targets().get(a)?.count]).toEqual([
     0,
     ['v'],
@@ -378,7 +378,7 @@ test('sends a misplaced hint to the current replicas, and removes it once all ha
   expect(targets.b.marks).not.toContain(0);
   targets.c.response = 'confirmed';
   targets.a.up = true;
-  await look();
+  await poll();
   expect(targets.b.marks).toContain(0);
   expect([targets.a.deliveries, targets.c.values('k'), store.hints.targets().get(a)]).toEqual([
     0,
@@ -395,12 +395,12 @@ test('retries a misplaced hint at an unreachable replica while its target stays 
   targets.a.up = false;
   targets.b.up = false;
   targets.c.up = false;
-  const { look } = startReplay(store.hints, targets, { homes: [c] });
-  await look();
+  const { look: poll } = startReplay(store.hints, targets, { homes: [c] });
+  await poll();
   // No replica is up, so the hint stays unsent.
   expect([targets.c.deliveries, store.hints.get(a, keyOf('k'))?.unsent]).toEqual([0, true]);
   targets.c.up = true;
-  await look(31_000);
+  await poll(31_000);
   expect([targets.c.values('k'), store.hints.targets().size]).toEqual([['v'], 0]);
   expect(targets.c.marks[0]).toBe(42);
 });
@@ -410,8 +410,8 @@ test('a hint that one replica accepted is not lost when another rejects it as ou
   await store.write('k', 'v');
   const targets = { b: new Target(), c: new Target() };
   targets.c.response = 'outdated';
-  const { look, dropped } = startReplay(store.hints, targets, { homes: [b, nodeId('c')] });
-  await look();
+  const { look: poll, dropped } = startReplay(store.hints, targets, { homes: [b, nodeId('c')] });
+  await poll();
   expect([targets.b.values('k'), store.hints.targets().get(a), dropped]).toEqual([['v'], undefined, []]);
 });
 
@@ -419,8 +419,8 @@ test('sends the hints for a former member to the current replicas', async () => 
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { b: new Target() };
-  const { look } = startReplay(store.hints, targets, { homes: [b] });
-  await look();
+  const { look: poll } = startReplay(store.hints, targets, { homes: [b] });
+  await poll();
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
@@ -428,8 +428,8 @@ test('drops and counts the hints of a deleted bucket', async () => {
   const store = await openStore();
   await store.write('k', 'v');
   const targets = { a: new Target(), b: new Target() };
-  const { look, dropped } = startReplay(store.hints, targets, { homes: undefined });
-  await look();
+  const { look: poll, dropped } = startReplay(store.hints, targets, { homes: undefined });
+  await poll();
   expect([dropped.sort(), store.hints.bytes, targets.a.deliveries]).toEqual([
     ['a no-bucket', 'b no-bucket'],
     0,

@@ -92,7 +92,7 @@ const sweepsPerLife = 20;
 const sweepMsMin = 1_000;
 const sweepMsMax = 60_000;
 /** How often to log dropped hints that counted toward acknowledged writes. */
-const tellMs = 60_000;
+const reportMs = 60_000;
 
 /** The state of one replay to one target. */
 interface Run {
@@ -132,9 +132,9 @@ export class HintReplay implements BackgroundService {
   start(): void {
     const { intervalMs, ageMsMax } = this.#options;
     const sweepMs = Math.min(sweepMsMax, Math.max(sweepMsMin, ageMsMax / sweepsPerLife));
-    this.#tasks.every(intervalMs, () => this.#look());
+    this.#tasks.every(intervalMs, () => this.#poll());
     this.#tasks.every(sweepMs, () => this.#sweep());
-    this.#tasks.every(tellMs, () => this.#logCountedDropped());
+    this.#tasks.every(reportMs, () => this.#logCountedDropped());
   }
 
   /** The number of hints that targets have confirmed since startup. */
@@ -153,7 +153,7 @@ export class HintReplay implements BackgroundService {
     this.#logCountedDropped();
   }
 
-  #look(): void {
+  #poll(): void {
     const { hints, peers, layout } = this.#deps;
     this.#rejecting.forgetAbsent();
     for (const target of hints.targets().keys()) {

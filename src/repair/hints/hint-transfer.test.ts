@@ -35,7 +35,7 @@ async function start(isLeaving = false) {
 }
 
 test('waits only for hints of acknowledged writes that block the change, until they are delivered', async () => {
-  const { store, targets, look, layout, left } = await start();
+  const { store, targets, look: poll, layout, left } = await start();
   const { record } = written(await store.write('other', 'v'));
   await keep(store, 'due-later', record, { target: b });
   expect(await left()).toBeUndefined();
@@ -45,23 +45,23 @@ test('waits only for hints of acknowledged writes that block the change, until t
   targets.b.up = false;
   expect(await left()).toBe(a);
   targets.a.up = true;
-  await look();
+  await poll();
   expect(await left()).toBe(b);
   targets.b.up = true;
-  await look();
+  await poll();
   expect(await left()).toBeUndefined();
   layout.adopt();
   expect(await left()).toBeUndefined();
 });
 
 test('stops waiting for hints that have been rejected for a minute, and logs one warning', async () => {
-  const { store, targets, look, layout, givenUp, left } = await start();
+  const { store, targets, look: poll, layout, givenUp, left } = await start();
   await store.write('due', 'v');
   targets.a.response = 'refused';
   const passMinute = async (): Promise<void> => {
-    for (let i = 0; i < 120; i++) await look();
+    for (let i = 0; i < 120; i++) await poll();
   };
-  await look();
+  await poll();
   expect(await left()).toBe(a);
   await passMinute();
   for (let i = 0; i < 2; i++) expect([await left(), givenUp]).toEqual([undefined, ['a']]);
@@ -79,13 +79,13 @@ test('stops waiting for hints that have been rejected for a minute, and logs one
 });
 
 test('waits for a target that rejected its hints and then went down', async () => {
-  const { store, targets, look, givenUp, left } = await start();
+  const { store, targets, look: poll, givenUp, left } = await start();
   await store.write('due', 'v');
   targets.a.response = 'refused';
   targets.b.up = false;
-  await look();
+  await poll();
   targets.a.up = false;
-  for (let i = 0; i < 120; i++) await look();
+  for (let i = 0; i < 120; i++) await poll();
   expect([await left(), givenUp]).toEqual([a, []]);
 });
 

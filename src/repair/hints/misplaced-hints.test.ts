@@ -10,13 +10,13 @@ test('rescans the hints of an unavailable target after a placement change', asyn
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const replicas = [a, b];
-  const { look, layout } = startReplay(store.hints, targets, { homes: replicas });
-  await look();
+  const { look: poll, layout } = startReplay(store.hints, targets, { homes: replicas });
+  await poll();
   replicas.shift();
-  await look(60_000);
+  await poll(60_000);
   expect([targets.b.deliveries, store.hints.targets().get(a)?.count]).toEqual([1, 1]);
   layout.adopt();
-  await look();
+  await poll();
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
@@ -25,11 +25,11 @@ test('finds a hint that a write from before a placement change stored for an una
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   const { record } = written(await store.write('other', 'v'));
-  const { look, layout } = startReplay(store.hints, targets, { homes: [b] });
+  const { look: poll, layout } = startReplay(store.hints, targets, { homes: [b] });
   layout.adopt();
-  await look();
+  await poll();
   await keep(store, 'k', record, { counted: true });
-  await look(31_000);
+  await poll(31_000);
   expect([targets.b.values('k'), store.hints.bytes]).toEqual([['v'], 0]);
 });
 
@@ -37,10 +37,10 @@ test('sends new hints for a lost member to the other replicas within seconds', a
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
-  const { look } = startReplay(store.hints, targets, { homes: [b], lost: [a] });
+  const { look: poll } = startReplay(store.hints, targets, { homes: [b], lost: [a] });
   for (const name of ['k1', 'k2', 'k3']) {
     await store.write(name, 'v');
-    await look(2_000);
+    await poll(2_000);
     expect([targets.b.values(name), store.hints.bytes]).toEqual([['v'], 0]);
   }
 });
@@ -50,13 +50,13 @@ test('also delivers a write that is merged into an in-flight misplaced hint', as
   const targets = { a: new Target(), b: new Target() };
   targets.a.up = false;
   await store.write('k', 'first');
-  const { look } = startReplay(store.hints, targets, { homes: [b] });
+  const { look: poll } = startReplay(store.hints, targets, { homes: [b] });
   targets.b.before = async () => {
     targets.b.before = () => Promise.resolve();
     const other = written(await store.write('other', 'second'));
     await keep(store, 'k', other.record, { counted: true });
   };
-  await look();
-  for (let i = 0; i < 2; i++) await look(30_000);
+  await poll();
+  for (let i = 0; i < 2; i++) await poll(30_000);
   expect([targets.b.values('k'), store.hints.get(a, keyOf('k'))]).toEqual([['first', 'second'], undefined]);
 });

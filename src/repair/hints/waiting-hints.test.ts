@@ -12,13 +12,13 @@ test('sends a queued hint to the new replica if its key moves', async () => {
   const targets = { a: new Target(), b: new Target(), c: new Target() };
   targets.b.up = false;
   const replicas = [a];
-  const { look } = startReplay(store.hints, targets, {
+  const { look: poll } = startReplay(store.hints, targets, {
     homes: replicas,
     take: async () => {
       replicas.splice(0, 1, c);
     },
   });
-  await look();
+  await poll();
   expect([targets.a.deliveries, targets.c.values('k'), store.hints.get(a, keyOf('k'))]).toEqual([
     0,
     ['v'],
@@ -32,12 +32,12 @@ test('a queued hint whose bucket is deleted does not reach a new bucket with the
   const { record } = written(await store.write('other', 'new'));
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
-  const { look } = startReplay(store.hints, targets, {
+  const { look: poll } = startReplay(store.hints, targets, {
     take: async () => {
       if (await store.hints.remove(a, keyOf('k'), bytes)) await keep(store, 'k', record);
     },
   });
-  await look();
+  await poll();
   expect(targets.a.values('k')).toEqual(['new']);
 });
 
@@ -47,13 +47,13 @@ test('sends a hint with the map version that selected its receivers, even if the
   const targets = { a: new Target(), b: new Target() };
   targets.b.up = false;
   let mapNumber = 1;
-  const { look, mapNumbers } = startReplay(store.hints, targets, { mapNumber: () => mapNumber });
+  const { look: poll, mapNumbers } = startReplay(store.hints, targets, { mapNumber: () => mapNumber });
   // The hint must be marked as sent on disk before it's sent.
   store.engine.hold();
-  await look();
+  await poll();
   expect(targets.a.deliveries).toBe(0);
   mapNumber = 2;
   store.engine.release();
-  await look();
+  await poll();
   expect(mapNumbers).toEqual([1]);
 });

@@ -66,7 +66,7 @@ const sliceEntries = 128;
 /** The scan interval, as a fraction of the grace period. */
 const passPart = 1 / 32;
 const passMsMin = 250;
-const lookMs = 500;
+const pollMs = 500;
 const passMsMax = 600_000;
 
 export class TombstoneCollection<Place extends CheckedPlace> implements BackgroundService {
@@ -95,7 +95,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   start(): void {
     this.#tasks.every(this.#passMs, () => this.pass());
     // The store's uptime counter falls behind unless it's read regularly.
-    this.#tasks.every(lookMs, this.#deps.runningMs);
+    this.#tasks.every(pollMs, this.#deps.runningMs);
   }
 
   /** Stops scanning, and resolves once the current batch has ended. The store can then be closed. */
@@ -115,7 +115,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
         if (this.#tasks.signal.aborted) return;
         seen.indexed++;
         seen.oldestMs = Math.max(seen.oldestMs, runningMs() - (entry.arrivedAtMs ?? runningMs()));
-        await this.#look(entry, seen);
+        await this.#poll(entry, seen);
       }
       after = last;
       // Throttle reads too, because every scan rereads records that have a long TTL or can't be collected.
@@ -127,7 +127,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     this.counters.passes++;
   }
 
-  async #look(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
+  async #poll(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
     const { replica, policy, index, throttle, collectLinearizable } = this.#deps;
     const place = this.#ownedPlace(entry.recordKey);
     // Most entries are too recent to be due, so skip reading their records.

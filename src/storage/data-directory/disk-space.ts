@@ -18,11 +18,11 @@ export class DiskSpace {
 
   /** The cached result of the last check. Each access starts a background refresh, so a hung disk never blocks the caller. */
   get last(): Space | undefined {
-    void this.#look();
+    void this.#poll();
     return this.#last;
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     if (this.#isLooking) return;
     this.#isLooking = true;
     try {

@@ -14,11 +14,11 @@ export type Quarantine = (path: string, stamp: string) => Promise<string>;
  */
 export const quarantineDirectory: Quarantine = async (path, stamp) => {
   const directory = path.replace(/(?<=[^/])\/+$/, '');
-  const aside = `${directory}.outdated-${stamp}`;
+  const destination = `${directory}.outdated-${stamp}`;
   try {
-    if (await isRenamed(directory, aside)) {
-      await syncDirectory(dirname(aside));
-      return aside;
+    if (await isRenamed(directory, destination)) {
+      await syncDirectory(dirname(destination));
+      return destination;
     }
     const inside = join(directory, `outdated-${stamp}`);
     await mkdir(inside);
@@ -31,11 +31,11 @@ export const quarantineDirectory: Quarantine = async (path, stamp) => {
   }
 };
 
-async function isRenamed(directory: string, aside: string): Promise<boolean> {
+async function isRenamed(directory: string, destination: string): Promise<boolean> {
   // Renaming would move only the symlink, and the new directory would end up on the wrong disk.
   if ((await lstat(directory)).isSymbolicLink()) return false;
   try {
-    await rename(directory, aside);
+    await rename(directory, destination);
     return true;
   } catch (error) {
     const code = (error as NodeJS.ErrnoException).code ?? '';

@@ -58,14 +58,14 @@ test('skips the flush if there were no unsynced writes', async () => {
 
 test('rejects all operations after a failed flush, because acknowledged writes may be lost', async () => {
   const { commit, put, disk } = opened();
-  const told: string[] = [];
-  commit.onFailure(({ message }) => told.push(message));
+  const reported: string[] = [];
+  commit.onFailure(({ message }) => reported.push(message));
   await put('a', false);
   disk.isBroken = true;
   await expect(commit.flush()).rejects.toThrow('fsync failed');
   expect(commit.failure).toMatchObject({ code: 'io-error' });
   await expect(put('b', false)).rejects.toThrow('fsync failed');
-  expect(told).toHaveLength(1);
+  expect(reported).toHaveLength(1);
 });
 
 test('a concurrent successful write does not mask a failed flush', async () => {

@@ -44,7 +44,7 @@ export class ValueCollection {
   #last = 0;
   #isStopped = false;
   /** The number of files left to examine. */
-  #looks = 0;
+  #polls = 0;
   #running: Promise<void> = Promise.resolve();
 
   constructor(dependencies: ValueCollectionDependencies) {
@@ -52,24 +52,24 @@ export class ValueCollection {
   }
 
   fileFull(): void {
-    this.#look(filesExaminedPerRollover);
+    this.#poll(filesExaminedPerRollover);
   }
 
   /** Called periodically if values may have been deleted. */
   timePassed(): void {
-    if (this.#looks === 0) this.#look(1);
+    if (this.#polls === 0) this.#poll(1);
   }
 
-  #look(times: number): void {
-    this.#looks += times;
-    if (this.#looks > times || this.#isStopped) return;
+  #poll(times: number): void {
+    this.#polls += times;
+    if (this.#polls > times || this.#isStopped) return;
     this.#running = this.#collect().catch(this.#deps.onFailed);
   }
 
   async #collect(): Promise<void> {
-    while (this.#looks > 0 && !this.#isStopped) {
+    while (this.#polls > 0 && !this.#isStopped) {
       const isRemoved = await this.#collectNext();
-      if (!isRemoved) this.#looks--;
+      if (!isRemoved) this.#polls--;
     }
   }
 

@@ -28,31 +28,31 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
         'configurations differ: members[n2].host: "b" on "n2", "c" on "n1"; replication: 3 on "n2", 5 on "n1"',
       ],
     ])('from %s are rejected with the mismatch, which is reported once', async (_what, change, message) => {
-      const told: string[] = [];
+      const reported: string[] = [];
       const toldThere: string[] = [];
       const { route, server } = await serve(new Replica(), {
         onRejected: ({ reason }) => toldThere.push(reason),
       });
       const peer = link(
         route.address,
-        { hello: () => helloOf('n1', change), onRejected: (reason) => told.push(reason) },
+        { hello: () => helloOf('n1', change), onRejected: (reason) => reported.push(reason) },
         { rejectedRetryMs: 20 },
       );
       const states: LinkState[] = [];
       peer.onStateChange((state) => states.push(state));
       await harness.until(() => peer.counters.rejections >= 3, 'three rejections');
-      expect(told).toEqual([message]);
+      expect(reported).toEqual([message]);
       expect(toldThere).toEqual([message]);
       expect(states[0]).toEqual({ kind: 'disconnected', reason: 'refused', message });
       expect(server.counters.accepted).toBe(0);
     });
 
     test('the caller rejects an address that leads to the wrong node', async () => {
-      const told: string[] = [];
+      const reported: string[] = [];
       const { route } = await serve(new Replica(), { isMember: () => true, hello: () => helloOf('n3') });
-      link(route.address, { onRejected: (reason) => told.push(reason) });
-      await harness.until(() => told.length === 1, 'the rejection');
-      expect(told[0]).toContain('is "n3", not "n2"');
+      link(route.address, { onRejected: (reason) => reported.push(reason) });
+      await harness.until(() => reported.length === 1, 'the rejection');
+      expect(reported[0]).toContain('is "n3", not "n2"');
     });
 
     test('a newer process takes over the stream of a node, and an older one is rejected', async () => {
@@ -62,10 +62,10 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       const second = link(route.address, { hello: () => helloOf('n1', { generation: 2 }) });
       await harness.until(() => second.connected && !first.connected, 'the second to take over');
       expect(server.counters.superseded).toBe(1);
-      const told: string[] = [];
-      link(route.address, { onRejected: (reason) => told.push(reason) });
-      await harness.until(() => told.length === 1, 'the rejection');
-      expect(told[0]).toBe(
+      const reported: string[] = [];
+      link(route.address, { onRejected: (reason) => reported.push(reason) });
+      await harness.until(() => reported.length === 1, 'the rejection');
+      expect(reported[0]).toBe(
         'a newer process of n1 is connected: two processes are running with the same node ID',
       );
       expect(second.connected).toBe(true);
@@ -154,16 +154,16 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       const before = { replicaId: 1, openedAtMark: 9_000, generation: 200 };
       const { route, server } = await serve(new Replica(), { responding: () => helloOf('n1', before) });
       const pauses = { backoffMsMin: 5, backoffMsMax: 5, rejectedRetryMs: 60_000 };
-      const told: string[] = [];
+      const reported: string[] = [];
       const second = link(
         route.address,
-        { hello: () => helloOf('n1', copied), onRejected: (reason) => told.push(reason) },
+        { hello: () => helloOf('n1', copied), onRejected: (reason) => reported.push(reason) },
         pauses,
       );
       await harness.until(() => second.connected, 'the copy to connect');
       const first = link(route.address, { hello: () => helloOf('n1', before) }, pauses);
-      await harness.until(() => told.length === 1, 'the copy to be rejected');
-      expect(told[0]).toBe(
+      await harness.until(() => reported.length === 1, 'the copy to be rejected');
+      expect(reported[0]).toBe(
         'a newer process of n1 is connected: two processes are running with the same node ID',
       );
       expect(first.connected).toBe(true);

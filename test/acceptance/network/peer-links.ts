@@ -111,7 +111,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
 
     test('a handler error becomes a reply, and only bugs are reported', async () => {
       const [malformed, disk, bug] = [new MalformedError('nonsense'), new Error('disk'), new Error('bug')];
-      const told: unknown[] = [];
+      const reported: unknown[] = [];
       const handlers: PeerCallHandlers = {
         ...new Replica().handlers,
         read: () => {
@@ -123,7 +123,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       const { route } = await serve(new Replica(), {
         handlers,
         storageFailure: (error) => (error === disk ? 'io' : undefined),
-        onUnexpected: (error) => told.push(error),
+        onUnexpected: (error) => reported.push(error),
       });
       const peer = link(route.address);
       await harness.until(() => peer.connected, 'the connection');
@@ -142,7 +142,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         ReplicaError_Kind.KIND_STORAGE_FAILED,
         ReplicaError_Kind.KIND_STORAGE_FAILED,
       ]);
-      expect(told).toEqual([bug]);
+      expect(reported).toEqual([bug]);
     });
 
     test('a call rejected by fault injection is not started', async () => {
@@ -342,10 +342,10 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
 
     test('a link skips its backoff when notified that the peer is up', async () => {
       let isMember = false;
-      const greeted: string[] = [];
+      const handshakes: string[] = [];
       const { route } = await serve(new Replica(), {
         isMember: () => isMember,
-        onHandshake: (node) => greeted.push(node),
+        onHandshake: (node) => handshakes.push(node),
       });
       const rejections: string[] = [];
       const peer = link(
@@ -354,14 +354,14 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         { rejectedRetryMs: 3_600_000 },
       );
       await harness.until(() => rejections.length === 1, 'the rejection, which starts a half-hour backoff');
-      expect(greeted).toEqual([]);
+      expect(handshakes).toEqual([]);
       isMember = true;
       peer.redial();
       await harness.until(() => peer.connected, 'the connection');
-      expect(greeted).toEqual(['n1']);
+      expect(handshakes).toEqual(['n1']);
       // Redialing has no effect on a connected link.
       peer.redial();
-      await harness.until(() => greeted.length === 1 && peer.connected, 'nothing else');
+      await harness.until(() => handshakes.length === 1 && peer.connected, 'nothing else');
       expect(peer.counters.connects).toBe(1);
     });
 

@@ -202,7 +202,7 @@ export class Watcher {
       followed.listed++;
       if (!share.has(world.layout.partitionOf(world.recordKeys[key] as Uint8Array))) return;
       followed.readTo = replica.log.end;
-      this.#tell(round, [key], replica);
+      this.#notify(round, [key], replica);
       return;
     }
     followed.isSettled = true;
@@ -246,7 +246,7 @@ export class Watcher {
     followed.readTo = Math.max(followed.readTo, position);
     if (keys.size === 0) return;
     if (bug !== 'ahead-by-position') followed.readTo = log.end;
-    this.#tell(
+    this.#notify(
       round,
       [...keys].filter((key) => recordKeys[key] !== undefined),
       replica,
@@ -273,7 +273,7 @@ export class Watcher {
     };
   }
 
-  #tell(round: Round, keys: readonly number[], { disk }: Replica): void {
+  #notify(round: Round, keys: readonly number[], { disk }: Replica): void {
     const point = this.#pointOf(round);
     this.#token = point;
     for (const key of keys) {

@@ -17,7 +17,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
         file: trees,
         was: 'const element = elementHash(token, hash64(after));',
         becomes:
-          'const digest = hash64(after);\n      const element = elementHash(token, { high: digest.high, low: (digest.low ^ this.#looks) >>> 0 });',
+          'const digest = hash64(after);\n      const element = elementHash(token, { high: digest.high, low: (digest.low ^ this.#polls) >>> 0 });',
       },
     ],
   },
@@ -41,8 +41,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: trees,
-        was: 'if (held.stored) this.#forget(held);\n    held.changedAt = this.#looks;',
-        becomes: 'held.stored = false;\n    held.changedAt = this.#looks;',
+        was: 'if (held.stored) this.#forget(held);\n    held.changedAt = this.#polls;',
+        becomes: 'held.stored = false;\n    held.changedAt = this.#polls;',
       },
     ],
   },
@@ -91,7 +91,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
         file: suspicion,
         was: 'if (probe === undefined) return this.#startProbe(nowMs, context);',
         becomes:
-          'if (probe === undefined) {\n      this.#startProbe(nowMs, context);\n      return this.#fail(nowMs, retryBudget);\n    }',
+          'if (probe === undefined) {\n      this.#startProbe(nowMs, context);\n      return this.#fail(nowMs, timeoutFactor);\n    }',
       },
     ],
   },
@@ -170,8 +170,8 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/membership/store-guard.ts',
-        was: 'const reason = exchangeLog.greeted(nodeId(peer.nodeId), peer);',
-        becomes: 'const reason = void exchangeLog.greeted(nodeId(peer.nodeId), peer);',
+        was: 'const reason = exchangeLog.checkHandshake(nodeId(peer.nodeId), peer);',
+        becomes: 'const reason = void exchangeLog.checkHandshake(nodeId(peer.nodeId), peer);',
       },
     ],
   },

@@ -64,13 +64,13 @@ test('never runs the events of a halted owner', async () => {
 });
 
 test('the hash depends only on the events and their times', async () => {
-  const run = async (times: readonly number[], carried: number): Promise<string> => {
+  const run = async (times: readonly number[], payload: number): Promise<string> => {
     const scheduler = new Scheduler();
     const owner = new EventOwner('a', 1);
     let left = times.length;
     for (const at of times) {
       scheduler.at(at, owner, kind, () => {
-        scheduler.mix(carried);
+        scheduler.mix(payload);
         left--;
       });
     }

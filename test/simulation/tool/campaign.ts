@@ -14,7 +14,7 @@ import type { SeedReport } from './seed-process.ts';
 const hangMs = 180_000;
 /** The number of failed seeds whose history is printed. */
 const storiesMax = 3;
-const lookMs = 200;
+const pollMs = 200;
 
 /** Names the current commit, because a seed reproduces a failure only there. Empty without Git. */
 function commitText(): string {
@@ -95,7 +95,7 @@ export async function runCampaign(campaign: Campaign): Promise<number> {
     campaignJobs.cancel();
   };
   process.once('SIGINT', onInterrupt);
-  const clock = setInterval(() => progress.show(elapsedMs(), line), lookMs);
+  const clock = setInterval(() => progress.show(elapsedMs(), line), pollMs);
   try {
     await campaignJobs.ended;
   } finally {

@@ -88,7 +88,7 @@ export function startJobs(options: JobsOptions): Jobs {
       let hasReported = false;
       let problem: string | undefined;
       let watch: NodeJS.Timeout | undefined;
-      const look = (): void => {
+      const poll = (): void => {
         clearTimeout(watch);
         watch = setTimeout(() => {
           problem = `timed out after ${options.hangMs / 1000} s`;
@@ -102,7 +102,7 @@ export function startJobs(options: JobsOptions): Jobs {
         // Reports may still arrive after cancellation.
         if (isOver) return;
         hasReported = true;
-        look();
+        poll();
         waiting = waiting.filter((seed) => seed !== one.seed);
         report(one);
         if (waiting.length > 0 || isOver) return;
@@ -133,7 +133,7 @@ export function startJobs(options: JobsOptions): Jobs {
         });
         resolve(rest);
       });
-      look();
+      poll();
       child.send(order);
     });
   }

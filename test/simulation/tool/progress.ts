@@ -120,8 +120,8 @@ function profilesText(profiles: Totals['profiles']): string {
         failed === 0 ? '' : `${failed} failed`,
         collecting === 0 ? '' : `${collecting} collected`,
       ];
-      const told = notes.filter((note) => note !== '');
-      return `${profile} ${grouped(seeds)}${told.length === 0 ? '' : ` (${told.join(', ')})`}`;
+      const reported = notes.filter((note) => note !== '');
+      return `${profile} ${grouped(seeds)}${reported.length === 0 ? '' : ` (${reported.join(', ')})`}`;
     })
     .join(', ');
 }

@@ -42,7 +42,7 @@ export async function runSingle(single: Single): Promise<number> {
     const { history: _history, ...rest } = result;
     console.log(JSON.stringify(rest));
   } else {
-    await tell(single, plan, result, memory, performance.now() - startedMs);
+    await notify(single, plan, result, memory, performance.now() - startedMs);
   }
   let planFile = source.kind === 'file' ? source.path : undefined;
   if (single.shrinkTo !== undefined && !hasFailed(result))
@@ -84,7 +84,7 @@ export async function runSingle(single: Single): Promise<number> {
   return hasFailed(result) ? 1 : 0;
 }
 
-async function tell(
+async function notify(
   single: Single,
   plan: SeedPlan,
   result: SeedResult,

@@ -68,8 +68,8 @@ export function failureStory(plan: SeedPlan, result: SeedResult, entries: readon
 }
 
 /** Counts all violations by checker. */
-function tally(violations: readonly Violation[], told: number): readonly string[] {
-  if (violations.length === told) return [];
+function tally(violations: readonly Violation[], reported: number): readonly string[] {
+  if (violations.length === reported) return [];
   const counts = new Map<string, number>();
   for (const { checker } of violations) counts.set(checker, (counts.get(checker) ?? 0) + 1);
   const list = [...counts].map(([checker, count]) => `${checker} ${grouped(count)}`).join(', ');
@@ -196,8 +196,8 @@ function timeline({ plan, times, entries, key, violations, names }: Told): reado
   const separator = broken === undefined ? [] : [`${time(broken.atMs)}  --- violation ---`];
   const rest = lines.length - before.length;
   if (rest > 0) separator.push(`             ... ${rest} more`);
-  const told = [head, ...shortened(before), ...separator];
-  return [...told, ...legend(names.knownIn(told.join('\n'))), ''];
+  const reported = [head, ...shortened(before), ...separator];
+  return [...reported, ...legend(names.knownIn(reported.join('\n'))), ''];
 }
 
 /** Keeps the relevant lines and their neighbors. */
@@ -213,10 +213,10 @@ function shortened(lines: readonly Line[]): readonly string[] {
       matters.flatMap((index) => Array.from({ length: 2 * near + 1 }, (_, k) => index - near + k)),
     );
   }
-  const told: string[] = [];
+  const reported: string[] = [];
   let left = 0;
   const tellLeft = (): void => {
-    if (left > 0) told.push(`             ... ${left} more`);
+    if (left > 0) reported.push(`             ... ${left} more`);
     left = 0;
   };
   lines.forEach((line, index) => {
@@ -225,10 +225,10 @@ function shortened(lines: readonly Line[]): readonly string[] {
       return;
     }
     tellLeft();
-    told.push(`${time(line.atMs)}  ${line.text}`);
+    reported.push(`${time(line.atMs)}  ${line.text}`);
   });
   tellLeft();
-  return told;
+  return reported;
 }
 
 function attemptLine(attempt: Attempt, names: ReplicaNames): string {

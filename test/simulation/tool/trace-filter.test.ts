@@ -12,7 +12,7 @@ const entries: readonly TraceEntry[] = [
   { atMicros: 6000, kind: 'check', at: '', text: 'check' },
 ];
 
-const told = (filter: TraceFilter): readonly string[] =>
+const reported = (filter: TraceFilter): readonly string[] =>
   entries.filter((entry) => passes(entry, filter)).map(({ text }) => text);
 
 test.each<[TraceFilter, string]>([
@@ -27,5 +27,5 @@ test.each<[TraceFilter, string]>([
   [{ fromMs: 2, toMs: 4 }, 'a b frame batch'],
   [{ fromMs: 5 }, 'log check'],
 ])('%j', (filter, texts) => {
-  expect(told(filter).join(' ')).toBe(texts);
+  expect(reported(filter).join(' ')).toBe(texts);
 });

@@ -147,7 +147,7 @@ export class Cluster {
         if (change?.step === 'both') this.#togetherMs = this.#nowMs;
         if (change?.step === 'tidy')
           this.acknowledgements.ownersReplaced(this.#togetherMs, (key) => this.maps.newOwnersOf(key));
-        this.#tell(`map ${number}${change === undefined ? '' : `, ${change.step}`}`);
+        this.#notify(`map ${number}${change === undefined ? '' : `, ${change.step}`}`);
         for (const connections of this.#connections) this.#leadToMembers(connections);
       },
     });
@@ -444,7 +444,7 @@ export class Cluster {
     return this.#process(node).disk.entryNow(engineKey);
   }
 
-  #tell(text: string): void {
+  #notify(text: string): void {
     const { trace, scheduler } = this.#world;
     trace?.add({ atMicros: scheduler.nowMicros, kind: 'process', at: '', text });
   }

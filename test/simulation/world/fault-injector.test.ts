@@ -8,9 +8,9 @@ import { TestWorld } from './test-world.ts';
 
 /** Records the injector's calls to the node and the network, with times in milliseconds. */
 function injectorFor(world: TestWorld): { readonly injector: FaultInjector; readonly told: string[] } {
-  const told: string[] = [];
+  const reported: string[] = [];
   const note = (what: string): void => {
-    told.push(`${world.scheduler.nowMicros / 1000}: ${what}`);
+    reported.push(`${world.scheduler.nowMicros / 1000}: ${what}`);
   };
   const disk = {
     setFull: (full: boolean) => note(`full ${full}`),
@@ -28,12 +28,12 @@ function injectorFor(world: TestWorld): { readonly injector: FaultInjector; read
       ['n2', process],
     ]),
   );
-  return { injector, told };
+  return { injector, told: reported };
 }
 
 type Twice = readonly [first: Record<string, unknown>, second: Record<string, unknown>];
 
-test.each<[kind: string, fields: Twice, told: readonly string[]]>([
+test.each<[kind: string, fields: Twice, reported: readonly string[]]>([
   ['disk-full', [{}, {}], ['10: full true', '20: full true', '40: full true', '60: full false']],
   ['slow-disk', [{ factor: 9 }, { factor: 4 }], ['10: slow 9', '20: slow 9', '40: slow 4', '60: slow 1']],
   [
@@ -52,7 +52,7 @@ test.each<[kind: string, fields: Twice, told: readonly string[]]>([
   ],
 ])('overlapping %s faults end independently', async (kind, [first, second], expected) => {
   const world = new TestWorld();
-  const { injector, told } = injectorFor(world);
+  const { injector, told: reported } = injectorFor(world);
   const target = kind === 'slow-link' ? {} : { node: 'n1' };
   const faults = [
     { id: 1, atMs: 10, forMs: 30, kind, ...target, ...first },
@@ -60,7 +60,7 @@ test.each<[kind: string, fields: Twice, told: readonly string[]]>([
   ] as unknown as readonly FaultPlan[];
   injector.schedule({ ...planOf(1), faults }, 0);
   await world.pass(100);
-  expect(told).toEqual(expected);
+  expect(reported).toEqual(expected);
 });
 
 test('a client that is cut off twice reconnects after both faults end', async () => {
@@ -82,7 +82,7 @@ test('a client that is cut off twice reconnects after both faults end', async ()
 
 test('a fault can start at a delay after a new cluster map', async () => {
   const world = new TestWorld();
-  const { injector, told } = injectorFor(world);
+  const { injector, told: reported } = injectorFor(world);
   const full = { kind: 'disk-full', node: 'n1', forMs: 30, afterMapMs: 5 } as const;
   injector.schedule(
     {
@@ -97,5 +97,5 @@ test('a fault can start at a delay after a new cluster map', async () => {
   await world.pass(20);
   injector.mapChanged();
   await world.pass(80);
-  expect(told).toEqual(['25: full true', '55: full false']);
+  expect(reported).toEqual(['25: full true', '55: full false']);
 });

@@ -56,7 +56,7 @@ export class FaultInjector {
       }
       const begin = (): void => {
         if (this.#healed) return;
-        this.#tell(`fault ${fault.id} begins: ${describe(fault)}`);
+        this.#notify(`fault ${fault.id} begins: ${describe(fault)}`);
         this.injected++;
         this.#begin(fault);
       };
@@ -92,7 +92,7 @@ export class FaultInjector {
       process.takesRarePaths = false;
       process.startNow();
     }
-    this.#tell('all faults have ended');
+    this.#notify('all faults have ended');
   }
 
   /**
@@ -322,7 +322,7 @@ export class FaultInjector {
     const undo = this.#lasting.get(id);
     if (undo === undefined) return;
     this.#lasting.delete(id);
-    this.#tell(`fault ${id} ends`);
+    this.#notify(`fault ${id} ends`);
     undo();
   }
 
@@ -341,7 +341,7 @@ export class FaultInjector {
     this.#world.scheduler.at(atMicros, this.#owner, eventKind.fault, run);
   }
 
-  #tell(text: string): void {
+  #notify(text: string): void {
     const { trace, scheduler } = this.#world;
     trace?.add({ atMicros: scheduler.nowMicros, kind: 'fault', at: '', text });
   }

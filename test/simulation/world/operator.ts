@@ -22,7 +22,7 @@ export interface OperatorDependencies {
   readonly connections: readonly ClientConnection[];
   /** Starts a joining node. */
   readonly turnOn: (node: string) => void;
-  readonly tell: (text: string) => void;
+  readonly notify: (text: string) => void;
 }
 
 const timeoutMs = 8_000;
@@ -53,15 +53,15 @@ export class Operator {
   }
 
   async #execute(act: OperatorAct): Promise<void> {
-    const { tell } = this.#deps;
+    const { notify } = this.#deps;
     const name = textOf(act);
-    tell(`${this.#plan.name} wants to ${name}`);
+    notify(`${this.#plan.name} wants to ${name}`);
     const untilMs = this.#nowMs + (act.timeoutMs ?? Number.POSITIVE_INFINITY);
     while (this.#nowMs < untilMs) {
       const status = await this.#status();
       const progress = status === undefined ? 'under-way' : progressOf(act, status);
       if (progress === 'reached') {
-        tell(`${this.#plan.name}: ${name} is done`);
+        notify(`${this.#plan.name}: ${name} is done`);
         return;
       }
       if (progress === 'to-do' && (await this.#attempt(act, name))) return;
@@ -128,11 +128,11 @@ export class Operator {
 
   #hasFailed(what: string, response: CallResult<object>): boolean {
     if (response.kind === 'answered') {
-      this.#deps.tell(`${this.#plan.name}: ${what}: accepted`);
+      this.#deps.notify(`${this.#plan.name}: ${what}: accepted`);
       return false;
     }
     this.problem = response.message;
-    this.#deps.tell(`${this.#plan.name}: ${what}: ${response.message}`);
+    this.#deps.notify(`${this.#plan.name}: ${what}: ${response.message}`);
     return true;
   }
 

@@ -181,7 +181,7 @@ export class SimulatedProcess {
     this.#life = life;
     const program = this.#options.programOf(this.id, this.#lives);
     this.program = program;
-    this.#tell(`starts, life ${this.#lives}${program === thisRelease ? '' : `, with ${program.name}`}`);
+    this.#notify(`starts, life ${this.#lives}${program === thisRelease ? '' : `, with ${program.name}`}`);
     const env = new SimulatedEnv(world, {
       owner,
       clock: this.clock,
@@ -195,7 +195,7 @@ export class SimulatedProcess {
         network: network.endpoint(this.id, owner),
         openEngine: disk.engineFor(owner),
         quarantine: async (path, stamp) => {
-          this.#tell('quarantines its outdated data');
+          this.#notify('quarantines its outdated data');
           disk.wipe();
           this.#deps.onQuarantine(this.id);
           return `${path}.outdated-${stamp}`;
@@ -210,21 +210,21 @@ export class SimulatedProcess {
       started.then(
         (node) => {
           life.node = node;
-          this.#tell('serves');
+          this.#notify('serves');
           this.#deps.onServing?.(this.id, this.mapNumber);
           void node.removed?.then(() => {
-            this.#tell('was removed');
+            this.#notify('was removed');
             // The process exits with code 0, so the service manager doesn't restart it.
             this.#isOff = true;
             this.#stop(life, node);
           });
           void node.failed.then((error) => {
-            this.#tell(`its disk has failed: ${error.message}`);
+            this.#notify(`its disk has failed: ${error.message}`);
             this.#stop(life, node);
           });
         },
         (error: Error) => {
-          this.#tell(`could not start: ${error.message}`);
+          this.#notify(`could not start: ${error.message}`);
           // The service manager doesn't restart after this exit code.
           if ((error as { code?: string }).code === 'removed') this.#isOff = true;
           if (
@@ -284,7 +284,7 @@ export class SimulatedProcess {
       this.#startLater();
       return;
     }
-    this.#tell(how === 'power' ? 'loses power' : 'is killed');
+    this.#notify(how === 'power' ? 'loses power' : 'is killed');
     this.#exit(life, how);
   }
 
@@ -344,7 +344,7 @@ export class SimulatedProcess {
   #stop(life: Life, node: Node): void {
     const { scheduler } = this.#deps.world;
     const { drainMs } = node.config.timeouts;
-    this.#tell('stops');
+    this.#notify('stops');
     const end = (): void => this.#exit(life, 'process');
     scheduler.at(scheduler.nowMicros + drainMs * 1000 + closeGraceMicros, life.owner, eventKind.process, end);
     node.stop({ deadlineMs: drainMs }).then(end, end);
@@ -429,7 +429,7 @@ export class SimulatedProcess {
     );
   }
 
-  #tell(text: string): void {
+  #notify(text: string): void {
     const { trace, scheduler } = this.#deps.world;
     trace?.add({ atMicros: scheduler.nowMicros, kind: 'process', at: this.id, text: `${this.id} ${text}` });
   }

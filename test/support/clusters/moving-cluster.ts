@@ -14,7 +14,7 @@ import { freePorts } from '../../../tools/free-ports.ts';
 import { type Clients, clientsOf } from '../grpc/client-port.ts';
 import { TestAuthority, TestCredentials } from '../tls/test-authority.ts';
 
-export const retryBudget = { timeout: 120_000, interval: 200 };
+export const pollOptions = { timeout: 120_000, interval: 200 };
 
 /** An address, with the field names of a configuration file. */
 export interface Place {
@@ -118,7 +118,7 @@ export class MovingCluster {
     );
     for (const id of ids) {
       await expect
-        .poll(async () => (await this.get(id).topology.getTopology({})).topology?.nodes, retryBudget)
+        .poll(async () => (await this.get(id).topology.getTopology({})).topology?.nodes, pollOptions)
         .toEqual(expect.arrayContaining(expected));
     }
   }
@@ -129,11 +129,11 @@ export class MovingCluster {
     await vi.waitFor(async () => {
       const { plan } = await cluster.planChange(wish);
       await cluster.applyChange({ planId: plan?.id ?? '' });
-    }, retryBudget);
+    }, pollOptions);
     await vi.waitFor(async () => {
       const { status } = await cluster.getClusterStatus({});
       expect(status?.change?.step ?? 0, `the change is waiting for ${status?.waitsFor.join('; ')}`).toBe(0);
-    }, retryBudget);
+    }, pollOptions);
   }
 
   wipe(directory: string): void {

@@ -136,7 +136,7 @@ export class VotingCluster {
   async settle(): Promise<readonly number[]> {
     this.#isQuiet = true;
     for (let round = 0; round < 3; round++) {
-      for (const from of this.#members) for (const to of this.#members) this.#tell(from, to);
+      for (const from of this.#members) for (const to of this.#members) this.#notify(from, to);
       while (this.#events.length > 0 || this.#members.some(({ writes }) => writes.length > 0)) {
         for (const { writes } of this.#members) writes.shift()?.();
         this.#happen(this.#events);
@@ -151,7 +151,7 @@ export class VotingCluster {
     if (this.#recovers && random.percent(2)) this.#recover(member);
     const dice = random.below(1_000);
     if (dice < 15) this.#propose(member);
-    else if (dice < 25) this.#tell(member, random.pick(this.#members));
+    else if (dice < 25) this.#notify(member, random.pick(this.#members));
     else if (dice < 30) this.#restart(member, member.disk);
     // One disk is never lost, because losing all of them would erase what was decided.
     else if (dice < 32 && member !== this.#members[0]) this.#restart(member, this.#newDisk(member));
@@ -301,7 +301,7 @@ export class VotingCluster {
       });
   }
 
-  #tell(from: Member, to: Member): void {
+  #notify(from: Member, to: Member): void {
     if (from.process.layout.map.number === 1) return;
     void this.#callsOf(from.process)(to.id, 'tellMap', { map: encodeMap(from.process.layout.map) });
   }

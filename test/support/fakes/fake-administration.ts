@@ -43,7 +43,7 @@ import type {
 } from '../../../src/reconfiguration/admin/administration.ts';
 
 const mebibyte = 1024 * 1024;
-const carried = { frameBytesMax: 40 * mebibyte, recordBytesMax: 8 * mebibyte };
+const sizeLimits = { frameBytesMax: 40 * mebibyte, recordBytesMax: 8 * mebibyte };
 const hash64 = await loadHash64();
 const memberOf = (id: string) => ({ id, host: '127.0.0.1', zone: id, ...portsOf(Number(id.slice(1))) });
 const portsOf = (index: number) => ({
@@ -232,7 +232,7 @@ export async function startClusterPort(
       env,
       admission: new Admission({ env }, { requestsInFlightMax: 100, bytesInFlightMax: 1024 * 1024 * 1024 }),
       services: [
-        clusterService({ administration, carried, layout: administration.layout }),
+        clusterService({ administration, sizeLimits, layout: administration.layout }),
         topologyService(topologyOf(administration), parseConfig({}).config.limits),
       ],
       descriptors,

@@ -16,7 +16,7 @@ export interface ReplicasScript {
   readonly response: (node: string, query: FollowChanges) => Partial<FollowedChanges> | undefined;
 }
 
-const told: FollowedChanges = {
+const reported: FollowedChanges = {
   lost: false,
   log: 1,
   position: 0,
@@ -55,7 +55,9 @@ export function scriptedReplicas(
       await new Promise(setImmediate);
       const isQuick = query.step === Step.STEP_BEGIN || query.step === Step.STEP_SETTLE;
       const value = response(node, query) ?? (isQuick ? {} : undefined);
-      return value === undefined ? { kind: 'unanswered' } : { kind: 'answer', value: { ...told, ...value } };
+      return value === undefined
+        ? { kind: 'unanswered' }
+        : { kind: 'answer', value: { ...reported, ...value } };
     },
     onGap: () => undefined,
   };
