@@ -31,7 +31,7 @@ export class Joining {
     this.#deps = dependencies;
   }
 
-  /** Starts waiting for approval from `judges`. If no approval is needed, waits up to `waitMs` for `peers` to respond. */
+  /** Starts waiting for approval from `approvers`. If no approval is needed, waits up to `waitMs` for `peers` to respond. */
   begin(peers: Iterable<string>, waitMs: number): void {
     const { env, log, approvers, assessment } = this.#deps;
     for (const node of approvers.size > 0 ? approvers : peers) this.#awaited.add(node);

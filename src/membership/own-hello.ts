@@ -41,7 +41,7 @@ export function ownHello(
       openedAtMark: identity.openedAtMark,
       formerReplicaId: identity.former?.replicaId ?? 0,
       formerMark: identity.former?.mark ?? 0,
-      // Send map version 1 as 0, which isn't encoded, so that the handshake is identical to an older release's.
+      // Send map version 1 as 0. Protobuf omits zero values, so the handshake is then identical to that of an older release.
       mapNumber: layout.version === 1 ? 0 : layout.version,
       address,
       layoutDigest: digests().withoutAddresses,

@@ -61,7 +61,7 @@ export class PeerLocator {
   readonly #configured: ReadonlyMap<string, MemberAddress>;
   readonly #seeds: readonly Endpoint[];
   #mapped: ReadonlyMap<string, MemberAddress> = new Map();
-  /** The last alternative address that each member announced. An alternative address is one that this node wasn't using. */
+  /** For each member, the last address it advertised that differed from the address this node was using. */
   readonly #announced = new Map<string, MemberAddress>();
   /** For each endpoint, a function that cancels the probe in flight or the delay before the next probe. */
   readonly #probes = new Map<string, () => void>();
@@ -111,8 +111,8 @@ export class PeerLocator {
   }
 
   /**
-   * Records the address in a member's handshake, and returns the reason to reject the handshake, if any. `own` is this node's
-   * handshake on the same channel.
+   * Saves the address that a member advertised in its handshake. Returns the reason to reject the handshake, if any. `own` is this
+   * node's handshake on the same channel.
    */
   admit(hello: Hello, own: Hello): string | undefined {
     const { nodeId: node } = hello;
@@ -232,8 +232,8 @@ export class PeerLocator {
 
   /**
    * Returns true if the peer appears to belong to another cluster. Two clusters may have the same ID and node names, and differ
-   * only in their addresses. So if the two nodes have different addresses in their initial cluster maps, the peer's store is
-   * checked. The store must be empty, be the store that this node last saw on that peer, or be a copy of that store.
+   * only in their addresses. So if the two nodes' initial cluster maps list different addresses, the peer is accepted only if its
+   * store is empty, is the one that this node last saw on that peer, or is a copy of that one.
    */
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
     const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;

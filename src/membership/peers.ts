@@ -27,7 +27,7 @@ export interface PeersDependencies
   extends JoiningDependencies,
     PeerLocatorDependencies,
     Omit<HeartbeatsDependencies, 'detector' | 'admit'> {
-  /** Returns the digest of the configuration that handshakes carry. */
+  /** Returns the configuration digest that this node sends in its handshakes. */
   readonly layoutDigest: () => string;
   /** See `PeerServerDependencies`. */
   readonly arrivedMs: () => number;
@@ -38,13 +38,13 @@ export interface PeersDependencies
   readonly facts: NonNullable<NodeGossipDependencies['facts']>;
 }
 
-/** The frame space that is reserved for overhead around the largest record. */
+/** The number of bytes in each frame that are reserved for protocol overhead. */
 const envelopeBytes = 64 * 1024;
 /** The maximum total size of one peer's background calls in flight. No client waits for them. */
 const backgroundBytesMax = 16 * 1024 * 1024;
 /** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
 const suspectPenaltyMs = 60_000;
-/** How many heartbeat intervals a starting node waits for its peers. Two allow for a handshake without slowing startup much. */
+/** How long a starting node waits for its peers, in heartbeat intervals. Long enough for a handshake, but keeps startup fast. */
 const joinIntervals = 2;
 /** How long a removed member stays connected. Its calls fail with a stale map error, which prompts it to fetch the new map. */
 const formerMemberGraceMs = 10_000;
@@ -96,7 +96,7 @@ export class Peers {
         ...dependencies,
         admit: this.#admit,
         stateOf: (node) => this.#detector.state(node),
-        // The other channels log the rejection as an error, with the details.
+        // Log at debug level, because the other channels already log the rejection as an error, with the details.
         onRejected: (node, reason) =>
           log.debug({ peer: node }, `gossip handshake with ${node} was rejected: ${reason}`),
       },
@@ -146,7 +146,7 @@ export class Peers {
     layout.onRelocation(() => this.#membersChanged());
     layout.onChange((map, before) => {
       this.#membersChanged();
-      // This node's handshake has changed, so retry any peers that rejected the old one.
+      // This node's handshake has changed, so reconnect to any peers that rejected the previous handshake.
       if (map.origin !== before.origin) for (const { id } of layout.others) this.#isThere(id);
     });
   }
@@ -180,7 +180,7 @@ export class Peers {
    * Resolves once the first handshake with every peer has succeeded or failed, or after two heartbeat intervals. The handshakes let
    * peers detect whether this store was rolled back, so this node must not assign dots until the promise resolves.
    * If the store has data from another replica ID, there is no timeout. The promise resolves, and `checked` becomes true, only when
-   * all `judges` have approved the store.
+   * all the approvers (see joining.ts) have accepted the store.
    */
   get joined(): Promise<void> {
     return this.#joining.joined;

@@ -16,7 +16,7 @@ export interface StoreGuardDependencies {
   readonly log: Logger;
   readonly layout: ClusterLayout;
   readonly identity: Pick<IdentityStore, 'replicaId' | 'former' | 'suspend' | 'outdate' | 'retire'>;
-  /** Records a peer's store. Returns a rejection reason if it missed deletions whose tombstones have been garbage-collected. */
+  /** Records a peer's store. Returns a rejection reason if the store missed deletions whose tombstones were garbage-collected. */
   readonly exchangeLog: { checkHandshake(node: NodeId, store: Hello): string | undefined };
   /** Fetches a peer's newer cluster map. */
   readonly learnFrom: (node: NodeId) => Promise<void> | undefined;

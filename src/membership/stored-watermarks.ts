@@ -17,8 +17,9 @@ export class StoredMarks {
   readonly #heard = new Map<string, Heard>();
 
   /**
-   * Records a watermark from a heartbeat response. Whichever process responds at the node's address is taken to be current, so its
-   * watermark replaces one from a different store. If that process has since died, responses from its successor correct the entry.
+   * Records a watermark from a heartbeat response. The responding process is assumed to be the node's current one, so its watermark
+   * replaces any watermark recorded for a different store. If that process has since died, the next process's responses correct the
+   * entry.
    */
   answered(process: Process & { readonly nodeId: string }, mark: number): void {
     const heard = this.#heard.get(process.nodeId);

@@ -128,7 +128,7 @@ interface Stored {
 function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster | undefined {
   if (map !== undefined) return { config: underMap(config, map), joined: map };
   const { founding } = config;
-  // If the configuration lists only this node, it may have been written for joining, and can't be assumed to describe the cluster.
+  // A configuration that lists only this node may be meant for use with `--join`, so don't assume that it describes the cluster.
   const isWhole = founding !== undefined && founding.members.length > 1;
   return hasServed && isWhole ? { config: { ...config, ...founding } } : undefined;
 }

@@ -29,9 +29,9 @@ export async function followMissedMap(
     const learning = layout.others.map(({ id }) => learnFrom(id));
     if (address !== undefined) learning.push(learnFrom(caller.nodeId as NodeId, address));
     await Promise.all(learning);
-    // A failed fetch is normally retried on the next handshake. But release 0.2.0 doesn't announce its address, so this node can't
-    // fetch from such a caller unless it's a known member. If this node is empty and all the members that it knows of are gone, it
-    // would retry forever, so stop it instead.
+    // A failed fetch is normally retried on the next handshake. But a caller that runs release 0.2.0 doesn't advertise its address,
+    // so this node can fetch from that caller only if it's a known member. If this node has no data and all the members that it
+    // knows of are gone, the retries would never succeed, so shut down instead.
     const isStuck = address === undefined && !layout.isMember(caller.nodeId);
     if (!isStuck || layout.newest > 1 || identity.openedAtMark > 0) return;
   }

@@ -137,8 +137,8 @@ function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config):
 }
 
 /**
- * Returns the time since the last successful anti-entropy exchange with the peer that has gone longest without one. Ignores peers
- * that have had no successful exchange since this node started.
+ * Returns the time since the least recently synced peer last completed an anti-entropy exchange with this node. Ignores peers that
+ * have had no successful exchange since this node started.
  */
 function oldestExchangeMs({ antiEntropy, env }: NodeParts): number | undefined {
   const ages = antiEntropy

@@ -23,8 +23,8 @@ export interface HttpDependencies {
 }
 
 /**
- * Checks each new connection, and passes it to `enter`. If the gate also passes a `problem`, the connection may use only the health
- * endpoints. If such a connection requests `/metrics`, the server calls `report`.
+ * Authenticates each new connection, and then calls `enter` with its socket. If `problem` is set, the connection may use only the
+ * health endpoints, and the server calls `report` when the connection requests `/metrics`.
  */
 export interface HttpGate {
   admit(
@@ -74,7 +74,7 @@ export async function startHttp(
     },
     (request, response) => {
       const stranger = strangers.get(request.socket);
-      // Disable keep-alive, or the gate could close the connection in the middle of a later response.
+      // Disable keep-alive. Otherwise, `HttpGate` could close the connection in the middle of a later response.
       if (stranger !== undefined) response.setHeader('Connection', 'close');
       answer(request, response, metricsText, dependencies.readiness, stranger).catch((error: Error) => {
         if (response.headersSent) response.destroy();
@@ -94,13 +94,13 @@ export async function startHttp(
       new Promise((resolve, reject) => {
         listener.close((error) => (error === undefined ? resolve() : reject(error)));
         server.closeAllConnections();
-        // Also close the connections that the gate is still checking.
+        // Also close the connections that are still being authenticated.
         for (const socket of open) socket.destroy();
       }),
   };
 }
 
-/** Passes connections to `server` after the gate has checked them. */
+/** Creates a listener that passes each connection to `server` once `gate` has checked it. */
 function gatedListener(
   server: Server,
   gate: HttpGate,

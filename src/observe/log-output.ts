@@ -53,7 +53,7 @@ export class LogOutput {
     });
   }
 
-  /** The total since the process started. */
+  /** The number of log lines lost since the process started. */
   get linesLost(): number {
     return this.#linesLost;
   }

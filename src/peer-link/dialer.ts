@@ -75,7 +75,7 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
   readonly #channel: DialedChannel<Response>;
   #stream: FrameStream | undefined;
   #peer: Hello | undefined;
-  /** Times out the handshake if there is a stream. Otherwise, triggers the next connection attempt. */
+  /** The handshake timeout while a stream is open, or the reconnection delay while there is no stream. */
   #timer: Timer | undefined;
   #isWritable = false;
   #isClosed = false;

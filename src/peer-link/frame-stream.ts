@@ -40,11 +40,13 @@ function opened(bytes: Buffer): Uint8Array | undefined {
 
 /** The behavior that differs between the two ends of a stream. */
 export interface StreamEnd {
-  /** The address of the other end, for messages. */
+  /** The remote address, for use in error messages. */
   readonly peer: string;
   /** The trailers that end the stream. Only the accepting side sends them. */
   readonly goodbye: HeaderBlock | 'none';
-  /** Returns the error that ended the stream, or `undefined` if the other end closed it cleanly. Not used if this end aborted. */
+  /**
+   * Returns the error that ended the stream, or `undefined` if the remote end closed it cleanly. Not called after a local abort.
+   */
   reason(): NetworkError | undefined;
   /** See `FrameStream.impostor`. */
   impostor?(id: string): string | undefined;

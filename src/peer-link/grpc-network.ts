@@ -40,7 +40,7 @@ export interface GrpcNetworkOptions {
    * `send` signals backpressure when more than this many bytes are waiting for the OS. This limits memory per peer. Default 1 MiB.
    */
   readonly sendBytesMax?: number;
-  /** The HTTP/2 receive window. Default 1 MiB, the bandwidth-delay product of 10 Gbit/s and 0.8 ms. */
+  /** The HTTP/2 receive window. Default 1 MiB, the bandwidth-delay product of a 10 Gbit/s link with a 0.8 ms round trip. */
   readonly windowBytes?: number;
   /** The interval between pings. Default 10 s. */
   readonly keepaliveMs?: number;
@@ -235,7 +235,7 @@ export class GrpcNetwork implements Network {
     return stream;
   }
 
-  /** Closes all listeners and all streams, and waits for their sockets. */
+  /** Closes all listeners and all streams, and waits for their sockets to close. */
   async close(): Promise<void> {
     for (const stream of this.#streams) stream.close();
     await Promise.all([...this.#listeners].map((listener) => listener.close()));

@@ -78,7 +78,7 @@ export class IncomingStream {
   }>(({ id, bytes, reply }, error) =>
     this.#response(id, bytes, error === undefined ? reply : this.#failed(error)),
   );
-  /** The number of calls that are waiting for this node to get the caller's map. */
+  /** The number of calls that are on hold until this node has fetched the caller's newer cluster map. */
   #awaitingMap = 0;
   #replies: ReplicaReply[] = [];
   #replySizes: number[] = [];

@@ -33,7 +33,7 @@ export class PeerServer {
   readonly #acceptor: Acceptor;
   /** The streams that have completed the handshake, by node ID. */
   readonly #byNode = new Map<string, IncomingStream>();
-  /** For each node, the last process that was displaced, meaning disconnected in favor of the process at that node's address. */
+  /** For each node, the last process that was disconnected so that the process answering heartbeats could take its place. */
   readonly #displaced = new Map<string, Hello>();
   readonly #isNewRejection = firstOccurrences(1_000);
 
@@ -120,18 +120,18 @@ export class PeerServer {
     };
   }
 
-  /** Returns true if the caller is older than the connected process and must be rejected. If in doubt, the caller is accepted. */
+  /** Returns true if the caller started before the connected process and must be rejected. If in doubt, the caller is accepted. */
   #isOlder(hello: Hello, connected: Hello): boolean {
     const { nodeId } = hello;
     const responding = this.#deps.responding?.(nodeId);
     const isResponding = responding !== undefined && isSameProcess(hello, responding);
     const displaced = this.#displaced.get(nodeId);
-    // Keep rejecting a displaced process. Otherwise, two live processes would keep replacing each other.
+    // Keep rejecting a process that has been replaced. Otherwise, two live processes would keep disconnecting each other.
     if (displaced !== undefined && isSameProcess(hello, displaced) && !isResponding) return true;
     if (!startedBefore(hello, connected)) return false;
-    // The caller appears to be older, but that is certain only if both processes use the same store. If the stores differ, the
-    // clock may have moved backward after a disk wipe, or the node may have gone back to its old disk. In that case, accept the
-    // caller if it is the process that responds at the node's address.
+    // The caller appears to have started earlier, but that is certain only if both processes use the same store. If the stores
+    // differ, the clock may have moved backward after a disk wipe, or the node may have gone back to its old disk. In that case,
+    // accept the caller if it is the process that answers this node's heartbeats.
     if (!isResponding || hello.replicaId === connected.replicaId) return true;
     this.#displaced.set(nodeId, connected);
     return false;

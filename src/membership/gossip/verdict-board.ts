@@ -10,7 +10,7 @@ export interface VerdictBoard {
   announce(incarnation: number): void;
   /** Returns the latest incarnation that a node's current process has announced, or 0 if there is none. */
   incarnationOf(node: string): number;
-  /** Returns every other node's current verdict about `node`, which may be this node. */
+  /** Returns the current verdicts that other nodes have published about `node`. `node` may be the local node. */
   verdictsOn(node: string): Iterable<HeardVerdict>;
   /**
    * Registers a listener for gossip updates. It receives the nodes whose incarnation or verdicts may have changed. This node is

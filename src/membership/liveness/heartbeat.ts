@@ -62,7 +62,7 @@ export interface HeartbeatOptions extends DialTarget {
   readonly silentMsMax?: number;
 }
 
-/** Limits both the nodes in one probe request and the probes in flight for one peer. Documented in peer.proto. */
+/** The maximum number of nodes in one probe request, and of concurrent probes on behalf of one peer. See peer.proto. */
 export const probesMax = 16;
 /**
  * The maximum number of pending `probe` calls per peer. When a peer goes silent, many nodes may ask this node to probe it at once.

@@ -90,8 +90,8 @@ export class Heartbeats {
       admit: dependencies.admit,
       onMismatch,
       probe: (node, done) => {
-        // Use a shorter timeout than the requesting node, so that it receives a negative result in time. If it received no response
-        // at all, it would count that against its own health.
+        // Use a shorter timeout than the requester does, so that a negative result reaches the requester in time. A requester that
+        // gets no response at all assumes that its own health is poor.
         const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
         return this.#listening.get(node)?.heartbeat.probe(timeoutMs, done) ?? false;
       },
@@ -181,8 +181,8 @@ export class Heartbeats {
           this.#events.opened(id);
         },
         onBroken: (reason, end) => {
-          // Emit the event before notifying the detector. The detector's state change is logged at a lower level if the event has
-          // reported that the peer is shutting down.
+          // Emit the event before notifying the detector, so that a graceful shutdown is already known when the detector's state
+          // change is logged. The change is then logged at a lower level.
           this.#events.broken(id, end === 'stopping');
           detector.channelBroken(id, 'control', reason, end === 'refused');
         },

@@ -72,7 +72,7 @@ export interface AccrualLivenessDependencies {
   readonly env: Env;
   /** By default, verdicts are neither published nor received. */
   readonly board?: VerdictBoard;
-  /** Requests indirect probes, whose results must be passed to `probed`. By default, no results arrive. */
+  /** Asks `probers` to probe `node`. The results must be passed to `probed`. The default does nothing. */
   readonly askToProbe?: (node: string, probers: readonly string[]) => void;
 }
 

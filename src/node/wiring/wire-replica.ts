@@ -42,7 +42,7 @@ export interface ReplicaParts {
   readonly dataTypes: FormatOnDemand;
   /** The storage format that key groups need. */
   readonly groups: FormatOnDemand;
-  /** The hook for watches. `watched` is called for each new version. It's `undefined` when unused, to avoid overhead on writes. */
+  /** The hook for watches. `watched` is called for each new version, and is left unset when unused so that writes stay cheap. */
   readonly followers: { watched: ((place: RecordPlace) => void) | undefined };
 }
 

@@ -55,7 +55,7 @@ export interface ChangeSpec {
   /** Nodes from `ClusterStatus.waiting`. */
   readonly add?: readonly NodeId[];
   readonly remove?: readonly NodeId[];
-  /** The members to replace, each paired with the waiting node that takes over all of its partitions and no others. */
+  /** Pairs of a member and the waiting node that replaces it. The new node takes over exactly that member's partitions. */
   readonly replace?: readonly (readonly [member: NodeId, by: NodeId])[];
   readonly weights?: Readonly<Record<string, number>>;
   readonly zones?: Readonly<Record<string, string>>;

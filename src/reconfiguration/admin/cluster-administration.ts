@@ -206,12 +206,13 @@ export class ClusterAdministration implements Administration {
 
   async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Rejection> {
     let outcome: DecidedMap | Rejection | undefined;
-    /** The result of an earlier attempt whose outcome is unknown. That attempt may have taken effect. */
+    /** The error from an earlier attempt that may or may not have taken effect. */
     let open: Rejection | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { map } = this.#deps.layout;
       const changed = change(map);
-      // The earlier attempt may have caused this rejection, as in "bucket already exists", so report the unknown outcome instead.
+      // If an earlier attempt took effect, it may be the cause of this rejection (for example, "bucket already exists"). In that
+      // case, report that the outcome is unknown.
       if (changed.kind === 'refused') return open ?? changed;
       if (changed.kind === 'unchanged') return { kind: 'decided', map };
       outcome = await this.#decide(changed.map);

@@ -74,13 +74,12 @@ async function syncSurvivors(
     const { map } = layout;
     const problem = lostProblem(deps, map, lost);
     if (problem !== undefined) return problem;
-    // Recovery is also needed if most replicas of some linearizable keys have lost their stores.
+    // Recovery is also needed if a linearizable key has lost the stores of a majority of its replicas.
     const isForgotten = votersWithNewStores(deps, map, lost).length > 1;
     if (canDecide(deps, map, lost) && !isForgotten) return rejected('state', adviceFor(lost));
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
-    // Probe the nodes that were declared lost. A recovery is irreversible, and they may only be briefly disconnected from this
-    // node.
+    // Probe the nodes that were declared lost, because they may only be disconnected temporarily and a recovery is irreversible.
     const responding = await Promise.all(lost.map((node) => deps.fetcher.responds(node)));
     const alive = lost.find((_, at) => responding[at]);
     if (alive !== undefined) return notLost(alive);

@@ -22,7 +22,7 @@ export interface MapKeeperDependencies extends Pick<MapVoterDependencies, 'store
   >;
   /** Does the slow work needed to adopt a map, before requests are paused. Also called for proposed maps that may not be chosen. */
   readonly prepare: (map: ClusterMap) => Promise<void> | void;
-  /** Drops data that must not exist under this map. Requests are paused while it runs. Rejects with EngineError. */
+  /** Deletes data that must be gone before `map` is adopted. Requests are paused while it runs. Rejects with EngineError. */
   readonly dropObsolete: (map: ClusterMap) => Promise<void>;
   /** Called when the storage format is raised, so that handshakes can announce it. */
   readonly onFormatRaised: (format: number) => void;

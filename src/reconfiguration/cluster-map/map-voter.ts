@@ -84,8 +84,9 @@ export class MapVoter {
   }
 
   /**
-   * Returns a ballot for map version `number` that exceeds `heard` and every local promise. The node promises the ballot before
-   * using it, so a ballot is never reused after a restart. Returns `undefined` if `present` is no longer the current map.
+   * Returns a ballot for map version `number` that is higher than `heard` and than any ballot this node has promised. The node
+   * promises the new ballot before using it, so a ballot is never reused after a restart. Returns `undefined` if `present` is no
+   * longer the current map.
    */
   async newBallot(present: ClusterMap, number: number, heard: number): Promise<number | undefined> {
     const { self, identity, map } = this.#deps;

@@ -47,7 +47,8 @@ export class NextMap {
 
   /**
    * Resolves when this node and every reachable member have adopted the chosen map. If `lost` is given, the proposal is a recovery,
-   * and all members not in `lost` vote. `level` lists the in-sync stores that may replace lost ones (voting-stores.ts).
+   * and all the other members vote on it. `level` lists the stores that are in sync, which may take over the votes of lost stores
+   * (see voting-stores.ts).
    */
   async decide(
     draft: MapDraft,
@@ -74,15 +75,15 @@ export class NextMap {
     };
     const outcome = await proposeMap({ env, ask, voter: keeper.voter }, present, next, electorate);
     if (outcome.kind === 'undecided') return outcome;
-    // This node adopted a newer map during the recovery, so the voters are alive after all and the recovery would undo that map.
-    // Abandoning it is safe, because no other node can complete the recovery without this node's vote.
+    // If this node adopted a newer map during the recovery, the voters are alive after all, and the recovery would undo that map.
+    // It's safe to abandon the recovery, because no other node can complete it without this node's vote.
     if (lost !== undefined && layout.map !== present) return decidedMeanwhile;
     const { map } = outcome;
     const [were, now] = [idsOf(present), idsOf(map)];
     // Notify removed nodes before this node closes its links to them. They exit when they receive the map.
     await this.notify(map, without(were, now));
-    // Notify all members concurrently, because a request between two members blocks until both have the map. The exception is new
-    // members, which this node can reach only after adopting the map itself.
+    // Notify the existing members concurrently, because a request between two members blocks until both have the map. New members
+    // are notified later, because this node can't reach them until it has adopted the map itself.
     await Promise.all([
       this.notify(
         map,
@@ -111,7 +112,7 @@ export class NextMap {
     return voters.some(isReplaced) || this.#voterIdsOf(map, voters).length > voters.length;
   }
 
-  /** Returns true if the voting stores for linearizable keys should change. `level` lists the stores that are in sync. */
+  /** Returns true if the set of stores that vote on linearizable keys should change. `level` lists the stores that are in sync. */
   needsVoters(level: readonly number[] = []): boolean {
     const { map } = this.#deps.layout;
     return JSON.stringify(this.#votersOf(map, level)) !== JSON.stringify(map.voters);

@@ -1,4 +1,4 @@
-/** Tracks the nodes that have asked this member to join the cluster. Until they are added, they receive only the cluster map. */
+/** Tracks the nodes that have sent this member a join request. Until they are added, they receive only the cluster map. */
 
 import { type ClusterMap, encodeMap, type MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { nodeId } from '../../core/identity.ts';
@@ -81,8 +81,8 @@ export class WaitingNodes implements BackgroundService {
 
   #tellMap(stream: FrameStream): void {
     const { map, locatedMap = map } = this.#layout;
-    // Later maps record address changes, but map 1 doesn't, so fill in the current addresses here. This is safe because map 1 is
-    // never stored and may differ between nodes.
+    // Unlike later maps, the initial map doesn't record address changes, so fill in the current addresses here. This is safe
+    // because the initial map is never stored and may differ between nodes.
     const text = encodeMap(map.number === 1 ? locatedMap : map);
     stream.send(WaitResponse.encode({ refusal: '', map: text }).finish());
   }

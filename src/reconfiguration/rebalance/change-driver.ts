@@ -26,7 +26,7 @@ export interface ChangeDriverDependencies extends AddressRecorderDependencies {
 }
 
 const pollMs = 500;
-/** A voter polls this much less often for each available voter that has a lower ID than its own. */
+/** A voter's polling interval grows by this amount for each available voter with a lower ID. */
 const fallbackMs = 5_000;
 
 export class ChangeDriver implements BackgroundService {
@@ -66,8 +66,8 @@ export class ChangeDriver implements BackgroundService {
   async #pollIfDue(): Promise<void> {
     const { layout, identity, peers, env } = this.#deps;
     const { map, self } = layout;
-    // The initial map lists no voters and has no membership change. It needs a successor only if there are linearizable buckets,
-    // whose voting stores must be recorded in a map.
+    // The initial map lists no voters and has no membership change. A new map is needed only if there are linearizable buckets,
+    // because the map must record which stores vote on their keys.
     const isFirst = map.deciders.length === 0;
     if (isFirst && !hasLinearizableBuckets(map)) return;
     if (!mayVote(electorateOf(map), self.id, identity.replicaId)) return;

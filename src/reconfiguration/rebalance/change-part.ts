@@ -61,10 +61,10 @@ export interface ChangePartDependencies {
   readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
   readonly copyPartitions: CopyPartitions;
   readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
-  /** Returns the newest epoch whose writes are no longer waiting in any of this node's hints. See `SettledStore`. */
+  /** Returns the newest epoch up to which none of this store's writes are still waiting in hints. See `SettledStore`. */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
-  /** Returns true if this store is in sync and may replace a lost voting store for linearizable keys. */
+  /** Returns true if this store is in sync, so that it can vote on linearizable keys in place of a lost store. */
   readonly isLevel: () => boolean;
 }
 
@@ -87,7 +87,7 @@ export class ChangePart implements BackgroundService {
   #counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
   /** The number of records and bytes copied in earlier membership changes. */
   #before = { records: 0, bytes: 0 };
-  /** The exchanges that have succeeded under the current map, as `ownerClass peer`. */
+  /** The exchanges that have succeeded under the current map. Each entry is an owner class and a peer ID, joined by a space. */
   #compared = new Set<string>();
   #waitsFor = '';
   #doneUnder = 0;
@@ -117,7 +117,7 @@ export class ChangePart implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** Drops data that must not exist under `map`. Requests are paused while it runs. Rejects with EngineError. */
+  /** Deletes data that must be gone before `map` is adopted. Requests are paused while it runs. Rejects with EngineError. */
   async dropObsolete(map: ClusterMap): Promise<void> {
     this.#underMap.abort();
     await this.#deps.droppedBuckets.prepare(map);

@@ -1,7 +1,9 @@
 /**
  * Stores the records of an incoming partition. Nearly all keys are new to this node, so their records are stored as is, without a
- * disk read. Clients may write to the partition during the copy, so the Merkle trees are used to identify new keys. If a leaf
- * contains only copied records, the next key copied into that leaf must be new, because the source sends each key once, in order.
+ * disk read.
+ *
+ * Clients may write to the partition during the copy, so some keys may already exist. The Merkle trees show which keys can't exist
+ * yet. The source sends each key once, in order, so if a leaf contains only copied records, the next key for that leaf must be new.
  */
 
 import { allocateBytes } from '../../core/byte-slab.ts';

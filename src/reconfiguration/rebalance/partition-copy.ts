@@ -31,8 +31,9 @@ export type CopyPartitions = (request: CopyRequest, signal: AbortSignal) => Prom
 /** Most partitions are small, so a high concurrency is needed to hide the latency of a distant or busy source. */
 const concurrency = 32;
 /**
- * The number of copied records per throttle token. Operators add nodes when a cluster is busy and the throttle is at its minimum
- * rate. Even then, the throttle must allow the rate in copy-pace.ts. With this factor, it allows 30,000 records per second.
+ * The number of copied records per throttle token. Operators tend to add nodes when a cluster is busy, which is when the throttle
+ * is at its minimum rate. Even then, it must not slow the copy below the rate that copy-pace.ts sets. With this value, the minimum
+ * is 30,000 records per second.
  */
 const recordsPerToken = 3;
 /** The size limit for the records in one response. */

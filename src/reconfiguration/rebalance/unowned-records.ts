@@ -62,7 +62,7 @@ export class UnownedRecords {
     if (held.length === 0) return false;
     // Wait for pending records to reach the disk.
     await store.flush();
-    // Don't abort this on shutdown, because no later cleanup would find these records.
+    // Finish the deletion even during shutdown, because no later cleanup would find these records.
     await this.#drop(new Set(held), keeps);
     await store.flush();
     return true;

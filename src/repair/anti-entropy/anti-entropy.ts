@@ -94,7 +94,7 @@ export interface PeerRound {
 /** An exchange that is requested outside the schedule. */
 export interface WantedExchange extends Omit<ExchangeRequest, 'ownerClass' | 'throttle' | 'signal'> {
   readonly replication: OwnerClass;
-  /** Defaults to the throttle of scheduled exchanges. */
+  /** Defaults to the throttle that scheduled exchanges use. */
   readonly throttle?: Throttle | undefined;
   readonly signal?: AbortSignal;
 }
@@ -169,8 +169,8 @@ export class AntiEntropy implements BackgroundService {
   /** Expedites the next exchange with a peer, for example because it was down and missed writes. */
   compareSoon(node: NodeId): void {
     const peer = this.#peers.find((each) => each.node === node);
-    // Add a random delay to spread out the exchanges. It also lets hint replay go first, which is cheaper because the hints
-    // identify the affected keys.
+    // Add a random delay to spread out the exchanges. The delay also lets hints be replayed first. Replaying hints is cheaper than
+    // an exchange, because they identify the affected keys.
     const dueMs = this.#randomlyMs(soonPart);
     if (peer !== undefined && dueMs < peer.dueMs) peer.dueMs = dueMs;
   }
@@ -271,7 +271,7 @@ export class AntiEntropy implements BackgroundService {
     onEqual(ended, running.now() - startedAtMs);
   }
 
-  /** Fetches the store state of a peer that shares no partitions with this node, because the peer may still hold hints. */
+  /** Asks a peer that shares no partitions with this node to report on its store, because that peer may still hold hints. */
   async #storeOf(peer: NodeId): Promise<ReportedStore | undefined> {
     const { layout, throttle } = this.#deps;
     const [ownerClass] = layout.classNumbers;
@@ -329,7 +329,7 @@ export class AntiEntropy implements BackgroundService {
     }
   }
 
-  /** Returns a random time between now and `part` of an interval from now. */
+  /** Returns a random time within the next `part * intervalMs` milliseconds. */
   #randomlyMs(part: number): number {
     const { env } = this.#deps;
     return env.clock.monotonicMs() + env.random.fraction() * part * this.#options.intervalMs;

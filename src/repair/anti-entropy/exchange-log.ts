@@ -1,6 +1,6 @@
 /**
- * The log of successful exchanges. Tombstone collection uses it to learn which records are on every other replica, and for how
- * long. The log survives restarts, because an exchange stays valid unless the peer's store is rolled back. `greeted` checks for a
+ * The log of successful exchanges. Tombstone collection uses it to learn which records have reached every other replica, and when.
+ * The log survives restarts, because an exchange stays valid unless the peer's store is rolled back. `checkHandshake` checks for a
  * rollback on every handshake. The rules are in core/repair/peer-exchanges.ts and store-fence.ts.
  *
  * A caller that reports an exchange guarantees that:
@@ -58,33 +58,36 @@ interface Peer {
   readonly node: NodeId;
   readonly ownerClass: OwnerClass;
   kept: PeerExchanges;
-  /** The last successful exchange, even if `kept` doesn't retain it. */
+  /** The last successful exchange, which may not be among those in `kept`. */
   latest: EndedExchange | undefined;
 }
 
 /**
- * The cutoff times across a partition's other replicas. A cutoff is `undefined` if any replica has no qualifying exchange, and
- * infinite if there are no other replicas.
+ * The tombstone collection cutoffs for a partition, combined over all its other replicas. A cutoff is `undefined` if some replica
+ * has no exchange that establishes it, and infinite if there are no other replicas.
  */
 export interface ReplicasCompared {
   /** Records that arrived before this time are on every other replica. */
   readonly confirmedBeforeMs: number | undefined;
-  /** Like `confirmedBeforeMs`, but a grace period has passed and the fences are durable. */
+  /** Like `confirmedBeforeMs`, but counts only exchanges that are at least a grace period old and whose fences are on disk. */
   readonly collectableBeforeMs: number | undefined;
-  /** Like `collectableBeforeMs`, but the other replicas have had time to reach the same state. */
+  /** Like `collectableBeforeMs`, but delayed so that the other replicas have time to consider the same records collectable. */
   readonly deletableBeforeMs: number | undefined;
-  /** Hints that predate this watermark must be rejected before this store uses these cutoffs to remove a tombstone. */
+  /** Before the store removes a tombstone based on these cutoffs, it must start rejecting hints older than this watermark. */
   readonly collectedMark: number;
 }
 
 /** Rejects with EngineError. */
 export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: number): Promise<ExchangeLog> {
-  // Discard exchanges that ran under another map. They don't cover recreated buckets or nodes that became replicas later.
+  // Discard exchanges that ran under a different cluster map, because they don't cover recreated buckets or new replicas.
   await deps.store.keepUnder(rulesOf(deps.layout.map));
   return new ExchangeLog(deps, graceMs, await deps.store.read());
 }
 
-/** Identifies the map under which exchanges ran. The digest is stored on disk, so it must never change for map 1. */
+/**
+ * Returns a digest that identifies the map for which the exchanges are valid. It's stored on disk, so the digest of the initial map
+ * must never change.
+ */
 function rulesOf(map: ClusterMap): Uint8Array {
   return digest64(new TextEncoder().encode(map.number === 1 ? map.origin : encodeMap(map)));
 }
@@ -94,7 +97,7 @@ export class ExchangeLog {
   readonly counters: { reliedOn: number } = { reliedOn: 0 };
   readonly #deps: ExchangeLogDependencies;
   readonly #graceMs: number;
-  /** The stores (`storeOf`) that each peer has presented in a handshake since this process started. */
+  /** The stores (see `storeOf`) that each peer has reported in its handshakes since this process started. */
   readonly #stores = new Map<NodeId, Set<number>>();
   /**
    * Every replica ID that each node has used, newest last. Once tombstone collection relies on an exchange with a node's store, all
@@ -173,8 +176,8 @@ export class ExchangeLog {
    * the store invalidates.
    */
   checkHandshake(node: NodeId, store: HandshakeStore): string | undefined {
-    // Check a known store only against its own fence, not the node's. The node's fence relies on the wall clock and could reject a
-    // valid store.
+    // Check a known store only against its own fence, not against the newest fence of all the node's stores. Comparing watermarks
+    // across stores relies on the wall clock, and could reject a valid store.
     const isKnown = this.#knownStoreIds.get(node)?.includes(store.replicaId) === true;
     const ofNode = isKnown ? undefined : this.#fenceOf(node);
     if (isOutdated(store, (replicaId) => this.#fences.get(replicaId), ofNode)) {
@@ -256,8 +259,9 @@ export class ExchangeLog {
   }
 
   /**
-   * Whether the store may belong to a member that isn't in `otherReplicas`. Such a member assigns its own dots to writes at ANY,
-   * and keeps the writes as hints. A client may therefore have used the context of a write that no replica has seen yet (ADR 14).
+   * Whether the store may belong to a member that isn't in `otherReplicas`. When such a member accepts a write at consistency level
+   * ANY, it assigns the dot itself and keeps the write as a hint. A client may therefore have used the context of a write that no
+   * replica has seen yet (ADR 14).
    */
   mayBeElsewhere(replicaId: number, otherReplicas: readonly NodeId[]): boolean {
     let isReplica = false;
@@ -266,7 +270,7 @@ export class ExchangeLog {
       if (!otherReplicas.includes(node)) return true;
       isReplica = true;
     }
-    // If no member uses the store, it is gone, along with its hints. But a member that hasn't sent a handshake yet may be using it.
+    // A store that no member uses is gone, and so are its hints. But the store may belong to a member that hasn't connected yet.
     return (
       !isReplica &&
       this.#deps.layout.others.some(({ id }) => !otherReplicas.includes(id) && !this.#stores.has(id))
@@ -281,7 +285,10 @@ export class ExchangeLog {
     return false;
   }
 
-  /** Stores the fences of mature exchanges, then starts relying on them. Never rejects: storage errors go to `onError`. */
+  /**
+   * Persists the fences of exchanges whose grace period has passed, and then lets tombstone collection rely on those exchanges.
+   * Never rejects: storage errors go to `onError`.
+   */
   advance(): Promise<void> {
     this.#advancing ??= this.#advanceAll()
       .catch(this.#deps.onError)

@@ -48,7 +48,7 @@ type Corrupt = { readonly kind: 'damaged' };
 type Reply<Name extends CallName> = { readonly kind: 'reply'; readonly value: ReplyTo<Name> };
 type ErrorReply = { readonly kind: 'error'; readonly error: ReplicaError };
 
-/** A position in the peer's change log, which exists only while clients are watching the peer. See `TreeHashes`. */
+/** A position in the peer's change log. The peer keeps that log only while it is serving watches. See `TreeHashes`. */
 export interface PeerPlace {
   readonly log: number;
   readonly position: number;
@@ -79,7 +79,7 @@ const attemptsMax = 5;
 const busyPauseMs = 100;
 
 export class ExchangePeer {
-  /** The map version at the start of the exchange. Responses that arrive under another map count as failures. */
+  /** The map version at the start of the exchange. Any response that arrives after the map has changed counts as a failure. */
   readonly startMapVersion: number;
   readonly #deps: ExchangePeerDependencies;
   readonly #owed = { keys: 0, bytes: 0 };

@@ -86,7 +86,7 @@ export type ExchangeOutcome =
       /** The partitions with keys that still differ, if any. See `mayLeaveKeys`. */
       readonly left?: ReadonlySet<PartitionId> | undefined;
     }
-  /** The walk finished, but some keys weren't repaired, or the exchange was a dry run or limited to one bucket. */
+  /** The trees were fully compared, but some keys weren't repaired, or the exchange was a dry run or limited to one bucket. */
   | { readonly kind: 'looked' }
   /** This node or the peer is still building its trees. */
   | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
@@ -218,7 +218,7 @@ class ExchangeRun {
         continue;
       }
       const { level } = step;
-      // The walk uses indexes into the list of shared partitions, but messages use partition numbers.
+      // The tree traversal uses indexes into the list of shared partitions, but messages use partition numbers.
       const parents = level === 3 ? step.parents.map((place) => shared[place] as number) : step.parents;
       const theirs = await this.#peer.readTree(level, parents);
       if (theirs.kind === 'failed') return this.#end(theirs);

@@ -14,16 +14,16 @@ import type { TreeRebuild } from './tree-rebuild.ts';
 /**
  * The partitions that an exchange covers.
  *
- * - `owned`: those that both nodes own.
- * - `held`: those that the peer owns and that this node owns, is gaining or must transfer. Only membership changes use this scope,
- *   because otherwise an exchange would send a node the data that it has just transferred.
+ * - `owned`: the partitions that both nodes own.
+ * - `held`: the peer's partitions that this node owns, is gaining or must transfer. This scope is used only in membership changes.
+ *   At any other time, it would send a node the data that the node has just transferred.
  * - `held-by-peer`: like `held`, with the roles reversed.
  */
 export type ComparedScope = 'owned' | 'held' | 'held-by-peer';
 
 export interface HeldPartition {
   readonly id: PartitionId;
-  /** The indexes of the trees to maintain: one for each replication factor at which this node is a replica of the partition. */
+  /** The indexes of the trees to maintain. There is one for each replication factor that makes this node a replica. */
   replicaIn: readonly number[];
   /** One tree per replication factor. */
   trees: readonly PartitionTree[];
@@ -31,11 +31,11 @@ export interface HeldPartition {
   slot: number;
   /** True if the trees were built from all of the partition's records, and have been updated with every change since. */
   built: boolean;
-  /** Buckets that have moved to another tree. Any records that they have in this partition are still hashed into the old one. */
+  /** Buckets that have moved to another tree. Their records in this partition, if any, are still hashed into the old tree. */
   doubted: readonly string[];
   /** True if the trees have been saved to disk, or are queued to be saved. */
   stored: boolean;
-  /** When the partition last changed, as the sequence number of the latest periodic check for idle partitions. */
+  /** The number of periodic idle checks that had run when the partition last changed. */
   changedAt: number;
   /** True if the trees include writes that may not be durable. */
   unsynced: boolean;
@@ -194,7 +194,7 @@ export class HeldPartitions {
     return byId;
   }
 
-  /** Allocates new tables and copies over the trees of the partitions that stay. */
+  /** Allocates new tables and copies over the trees of the partitions that this node still holds. */
   #migrateTrees(bucketsBefore: BucketTrees, before: readonly (HeldPartition | undefined)[]): void {
     const tablesBefore = this.#tables;
     const tables = this.#buckets.ownerClasses.map(() => new TreeTable(this.#all.length));
@@ -255,7 +255,7 @@ function emptyPartition(id: PartitionId): HeldPartition {
     built: false,
     doubted: [],
     stored: false,
-    // -1 is lower than the number of any idle check, so a partition that is never written counts as idle from the start.
+    // The check counter starts at 0, so -1 makes a partition that is never written count as idle from the start.
     changedAt: -1,
     // The previous process's writes may still be only in the page cache.
     unsynced: true,

@@ -33,7 +33,7 @@ export class HistoryTransfer {
     this.#deps = dependencies;
   }
 
-  /** Returns the history to send to `node` for the partitions that it's gaining. `shared` lists the partitions that both hold. */
+  /** Returns the `History` to send to `node` for the partitions that it's gaining. `shared` lists the partitions on both nodes. */
   historyFor(node: NodeId, ownerClass: OwnerClass, shared: readonly PartitionId[]): History {
     const { layout, store, exchanges } = this.#deps;
     const promises = needsPromises(layout.map, node) ? this.#promises(ownerClass, shared) : [];
@@ -49,13 +49,13 @@ export class HistoryTransfer {
   }
 
   /**
-   * Persists the peer's history, so that this node rejects the same stores, hints and ballots as the peer. The promise rejects with
-   * EngineError or MalformedError.
+   * Persists the `History` that a peer sent, so that this node rejects the same stores, hints and ballots as the peer. The promise
+   * rejects with EngineError or MalformedError.
    */
   async take(ownerClass: OwnerClass, { collected, fences, promises }: History): Promise<void> {
     const { layout, store, exchanges, acceptor } = this.#deps;
     const { tombstones, identity } = store;
-    // Use at least 1. A store without a watermark isn't known to any peer yet, so every existing hint predates the store.
+    // If the store has no watermark yet, use 1. No peer knows about such a store, so every existing hint predates it.
     const mark = Math.max(1, identity.storedMark);
     await Promise.all([
       exchanges.takeFences(
@@ -63,9 +63,9 @@ export class HistoryTransfer {
       ),
       ...collected
         .map(({ partition, diedAt }) => ({ partition: partition as PartitionId, diedMicros: diedAt }))
-        // Skip a partition if the peer reports no collected deletions newer than those recorded here. Raising its watermark would
-        // be unnecessary, because hints stored after the existing watermark contain only writes that are newer than those
-        // deletions.
+        // Skip a partition unless the peer has collected newer tombstones than this node has. The existing watermark is enough for
+        // a skipped partition, because any hint stored after that watermark contains only writes that are newer than the peer's
+        // tombstones.
         .filter(({ partition, diedMicros }) => diedMicros > tombstones.collected(partition).diedMicros)
         .map(({ partition, diedMicros }) => tombstones.raiseCollected(partition, { mark, diedMicros })),
     ]);

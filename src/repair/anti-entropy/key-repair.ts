@@ -108,7 +108,7 @@ export async function transferKey(
 ): Promise<KeyRepair> {
   const own = records.readStored(recordKey);
   if (own.kind !== 'found') return { kind: 'equal' };
-  // The new replicas have every committed linearizable write, because writes in the joint phase also need a quorum of them.
+  // The new replicas have every committed linearizable write, because the joint phase also requires a quorum of new replicas.
   if (isLinearizableRecord(own.record)) return { kind: 'equal' };
   const theirs = await peer.read(recordKey);
   if (theirs.kind === 'failed') return theirs;

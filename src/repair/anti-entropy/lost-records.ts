@@ -30,7 +30,7 @@ const keysMax = 1_000;
 export class LostRecords<Place extends LostPlace> {
   readonly #deps: LostRecordsDependencies<Place>;
   readonly #graceMs: number;
-  /** For each lost key, when it was first reported, and an upper bound on the tombstones that had been collected by then. */
+  /** For each lost key, the time of the first report, and an upper bound on how far tombstone collection had progressed by then. */
   readonly #found = new Map<string, { readonly atMs: number; readonly collected: Collected }>();
 
   constructor(dependencies: LostRecordsDependencies<Place>, graceMs: number) {
@@ -39,9 +39,10 @@ export class LostRecords<Place extends LostPlace> {
   }
 
   /**
-   * Reports a key that is corrupt here and absent on all other replicas. The record is discarded if it is reported again at least
-   * half a tombstone grace period later. As with a collected tombstone, this node then rejects hints that predate the first report.
-   * It accepts newer hints, because they may be the only copy of a write at ANY. Rejects with EngineError.
+   * Reports a key that is corrupt here and absent on all other replicas. If the key is reported again after at least half the
+   * tombstone grace period, its record is discarded. This node then rejects hints that predate the first report, just as it does
+   * after collecting a tombstone. It still accepts newer hints, because they may be the only copy of a write at consistency level
+   * ANY. Rejects with EngineError.
    */
   async lost(place: Place): Promise<void> {
     const { log, replica, index, identity, clock } = this.#deps;

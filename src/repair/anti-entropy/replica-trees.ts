@@ -161,7 +161,7 @@ export class ReplicaTrees implements BackgroundService {
   layoutChanged(): void {
     const { gone, areRulesNew } = this.#held.follow();
     for (const held of areRulesNew ? [...gone, ...this.#held.all] : gone) {
-      // Remove the saved trees before the next write makes them stale. Otherwise a later map could make them look valid again.
+      // Remove the saved trees before the next write makes them stale, or a later map could make the stale trees look valid.
       if (held.stored) this.#forget(held);
     }
     if (this.#started && !this.#stopped) this.#readIncomplete();
@@ -211,7 +211,7 @@ export class ReplicaTrees implements BackgroundService {
     held.changedAt = this.#polls;
     if (!sync) held.unsynced = true;
     const { rebuild, doubted } = held;
-    // The old record was hashed into the wrong tree. After this write, `hasRecordsOf` may not detect that, so force a rebuild.
+    // The old record is in the wrong tree. Force a rebuild, because `hasRecordsOf` may not find that record after this write.
     if (doubted.length > 0 && before !== undefined && isOfBuckets(place.recordKey, doubted))
       held.built = false;
     // An unbuilt partition has no trees to update until its rebuild starts.
@@ -238,8 +238,8 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * Runs `remove`, which must delete all of a partition's records in these owner classes, and clears their trees. Those buckets
-   * must not be written in the partition until this resolves. Rejects if `remove` does.
+   * Calls `remove`, which must delete all of the partition's records in `ownerClasses`, and clears the corresponding trees. The
+   * caller must not write any such records until the promise resolves. Rejects if `remove` rejects.
    */
   async emptied(
     partition: PartitionId,
@@ -249,7 +249,7 @@ export class ReplicaTrees implements BackgroundService {
     const held = this.#held.of(partition);
     if (held === undefined) return await remove();
     if (held.stored) this.#forget(held);
-    // The deleted records may still be counted in another tree.
+    // The hashes of the deleted records may still be included in another tree.
     if (held.doubted.length > 0) held.built = false;
     const isRead = held.rebuild !== undefined;
     held.rebuild = undefined;
@@ -272,7 +272,7 @@ export class ReplicaTrees implements BackgroundService {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
     const { damaged: corrupt = new Set() } = held;
-    // Skip records that the last rebuild already found corrupt. If there were too many to track, leave it to the periodic rebuild.
+    // Skip records that the last rebuild already found corrupt. If it found too many to track, wait for the periodic rebuild.
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
@@ -365,8 +365,8 @@ export class ReplicaTrees implements BackgroundService {
   async #work(): Promise<void> {
     const { env, onError } = this.#deps;
     for (let done = 0, keysRead = this.#keysRead; ; done++) {
-      // Yield before the first partition, so that the caller can continue, and regularly after that. Empty partitions are batched,
-      // because a joining node must read thousands of them before anti-entropy can start.
+      // Yield before the first partition so that the caller can continue, and after each nonempty one. Empty partitions are read in
+      // batches, because a joining node must read thousands of them before anti-entropy can start.
       if (done % emptyPerTick === 0 || this.#keysRead > keysRead) {
         keysRead = this.#keysRead;
         await yieldToEventLoop(env.timers);

@@ -9,7 +9,7 @@ import { type HeldPartition, type HeldPartitions, isComplete } from './held-part
 const storedAtOnce = 1_024;
 const storedPerTick = 32;
 
-/** Saves the trees of partitions that haven't changed since periodic check number `before`. Rejects with EngineError. */
+/** Saves the trees of idle partitions, meaning those whose `changedAt` is at most `before`. Rejects with EngineError. */
 export async function storeQuiet(
   { env, store }: { readonly env: Pick<Env, 'timers'>; readonly store: TreeStore },
   partitions: HeldPartitions,
@@ -36,7 +36,7 @@ export async function storeQuiet(
   await Promise.all(stored);
 }
 
-/** Whether the partition's trees are complete, not yet saved, and unchanged since periodic check number `look`. */
+/** Whether the partition's trees are complete and not yet saved, and the partition is idle (`changedAt` is at most `poll`). */
 function isQuiet(held: HeldPartition, poll: number): boolean {
   return isComplete(held) && !held.stored && held.changedAt <= poll && held.emptying === undefined;
 }

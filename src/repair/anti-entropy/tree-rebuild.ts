@@ -142,7 +142,7 @@ export async function hasRecordsOf(
   const isOfThese = (recordKey: Uint8Array): boolean => isOfBuckets(recordKey, buckets);
   for (const { place } of changesIn(partition)) if (isOfThese(place.recordKey)) return true;
   for (const bucket of buckets) {
-    // Record keys start with the bucket name, so seeking past the bare name finds the bucket's first key.
+    // Record keys start with the bucket name, so seeking to just after that prefix finds the bucket's first key.
     for await (const [recordKey] of records.entries(partition, new TextEncoder().encode(bucket))) {
       if (isOfThese(recordKey)) return true;
       break;
