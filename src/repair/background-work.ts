@@ -1,6 +1,6 @@
 /**
- * Limits a node's background work to the rates that its governor sets. Each class of work has a FIFO throttle with tokens for keys
- * and bytes. Event-loop delay is measured by how late a timer fires.
+ * Throttles a node's background work. A governor sets a rate for each class of work, and a FIFO throttle enforces that rate for
+ * both keys and bytes. Event-loop delay is measured by how late a timer fires.
  */
 
 import { ArrivalTime } from '../core/arrival-time.ts';
@@ -29,13 +29,13 @@ export interface BackgroundWorkOptions {
 /** The status of one class of background work. */
 export interface BackgroundClassView {
   readonly kind: BackgroundClass;
-  /** The fraction of its full rate that the class may use. */
+  /** The fraction of the maximum rate at which this class of work may currently run. */
   readonly share: number;
   readonly keysPerSecond: number;
   readonly bytesPerSecond: number;
   /** The number of callers waiting for tokens. */
   readonly waiting: number;
-  /** The number of keys granted since startup. */
+  /** The number of keys that the throttle has admitted since startup. */
   readonly keysTaken: number;
   readonly bytesTaken: number;
 }
@@ -75,7 +75,7 @@ export class BackgroundWork implements BackgroundService {
     };
   }
 
-  /** Starts measuring load. Until then, every class runs at its full rate. */
+  /** Starts measuring load. Until this is called, all background work may run at its maximum rate. */
   start(): void {
     this.#measuredMs = this.#deps.env.clock.monotonicMs();
     this.#arrival = new ArrivalTime(this.#measuredMs);
@@ -97,7 +97,7 @@ export class BackgroundWork implements BackgroundService {
     return this.#governor.load;
   }
 
-  /** A lower bound on the arrival time of any message that this node is reading now, in monotonic time. */
+  /** The earliest monotonic time at which a message that this node is currently reading could have arrived. */
   get arrivedMs(): number {
     const nowMs = this.#deps.env.clock.monotonicMs();
     return this.#timer === undefined ? nowMs : this.#arrival.earliest(nowMs);

@@ -53,14 +53,14 @@ export class EpochClosing {
     this.#onWanted = listener;
   }
 
-  /** The store state that this node reports in an exchange. */
+  /** The state of the local store, which this node reports to peers during anti-entropy. */
   get ownStore(): ReportedStore {
     const { identity, hints } = this.#deps;
     const { replica, newest } = identity.epochs;
     return { replica, newestEpoch: newest.epoch, keepsHints: hints.bytes > 0 };
   }
 
-  /** Whether compaction needs an exchange with the peer, even if the two nodes share no partitions. */
+  /** Whether clock compaction is waiting for an exchange with the peer. This can happen even if the nodes share no partitions. */
   waitsFor(peer: NodeId): boolean {
     const { layout, identity } = this.#deps;
     return layout.step === undefined && this.#history.waitsFor(peer, identity.running.now());
@@ -68,13 +68,16 @@ export class EpochClosing {
 
   /** Records a successful round of exchanges that covered all data shared with the peer. */
   compared(peer: NodeId, startedAtMs: number, store: ReportedStore): void {
-    // Older releases don't report their store.
+    // Older releases don't report the state of their store.
     if (store.replica === 0 || this.#deps.layout.step !== undefined) return;
     this.#history.compared(peer, startedAtMs, store);
     this.#advance();
   }
 
-  /** Forgets which epochs this node has fully seen. A new map may add keys with unknown history, and corruption may lose writes. */
+  /**
+   * Resets the record of the epochs from which this node has received every write. Call this after a cluster map change, which may
+   * add keys with unknown history, and after corruption, which may lose writes.
+   */
   resetHistory(): void {
     this.#history = new CompleteHistory(this.#options);
   }
@@ -84,7 +87,7 @@ export class EpochClosing {
     const { layout } = this.#deps;
     // The second byte is the number of clock entries, if there are fewer than 128.
     const isLong = (record[1] as number) >= this.#options.longClock;
-    // While a newer map is being stored, records of deleted buckets are dropped, and nothing may be written.
+    // Don't write while a newer cluster map is being stored, because the records of deleted buckets are being dropped.
     if (!isLong || layout.serving === 0) return false;
     // Anti-entropy doesn't cover a record that this node doesn't own, such as one that a deleted bucket left behind.
     return layout.replicasOf(recordKey)?.includes(layout.self.id) === true;
@@ -98,7 +101,7 @@ export class EpochClosing {
   #shorten(record: VersionedRecord): VersionedRecord {
     const { layout, identity } = this.#deps;
     if (layout.step !== undefined) return record;
-    // Exchanges normally advance the history tracking. A node without peers runs no exchanges, so advance it here.
+    // The history is normally updated after each exchange. A node without peers runs no exchanges, so update it here.
     if (layout.others.length === 0) this.#advance();
     const closed = closeEpochs(record, (replica) => this.#history.completeTo(replica));
     if (closed === record || identity.writtenFormat >= closedEpochsFormat) return closed;

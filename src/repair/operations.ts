@@ -163,7 +163,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
   }
 }
 
-/** Combines the node's throttle with the operator's rate limit, if any. Aborting `signal` stops waiting on the operator's limit. */
+/** Combines the node's throttle with the operator's rate limit, if any. Aborting `signal` cancels any wait for that limit. */
 export function slowerThrottle(
   { env, throttle }: { readonly env: Env; readonly throttle: Throttle },
   unit: 'keys' | 'bytes',

@@ -49,7 +49,7 @@ const corruptionIdsMax = 10_000;
 
 export class LinearizableRecords {
   readonly #deps: LinearizableRecordsDependencies;
-  /** An ID for each corrupt key's current corruption. A write must include this ID to replace the record. See `HeldRecord`. */
+  /** Maps each corrupt key to a unique corruption ID. A write must include this ID to replace the record. See `HeldRecord`. */
   readonly #damages = new Map<string, number>();
   #lastCorruption: number;
   /** Set when `#damages` overflows. From then until the next restart, the leader trusts none of this store's records. */
@@ -57,7 +57,7 @@ export class LinearizableRecords {
 
   constructor(dependencies: LinearizableRecordsDependencies) {
     this.#deps = dependencies;
-    // Starting at the current time avoids reusing IDs from an earlier run.
+    // Start the corruption IDs at the current time, so that IDs from an earlier run are not reused.
     this.#lastCorruption = dependencies.startedAtMicros;
   }
 
@@ -186,7 +186,7 @@ export class LinearizableRecords {
     return this.#lastCorruption;
   }
 
-  /** `newest` is the record as it was before the request. `isWanted` is true if the response should include that record. */
+  /** Builds the reply. `newest` is the record as it was before the request, and is included only if `isWanted` is true. */
   #replyOf(
     place: KeyPartition,
     response: OwnerResponse,
@@ -195,15 +195,15 @@ export class LinearizableRecords {
   ): OwnerReply {
     const { floor: collected, round, leader } = this.#deps.promises.get(place);
     if (response.kind === 'refused') {
-      // The request may have been rejected because the stored record has a higher ballot than the promise. In that case, the leader
-      // that owns the higher ballot is unknown.
+      // The request may have been rejected because the stored record has a higher ballot than the promised one. In that case, this
+      // node doesn't know which leader used the higher ballot.
       return { ...response, leader: response.round === round ? leader : undefined };
     }
     if (response.kind === 'damaged') return response;
     const bytes = newest.kind === 'found' ? newest.bytes : undefined;
     const stamp = bytes === undefined ? 0 : stampOfRecord(bytes);
-    // Raise the revision floor. Otherwise, a condition on a stale revision, issued before a restore or a bucket deletion, could
-    // succeed on a key that doesn't exist.
+    // A client may still hold a revision from before a restore or a bucket deletion. Raise the revision floor, so that a
+    // conditional write with that stale revision can't succeed on a key that doesn't exist.
     const floor = Math.max(collected, revisionFloor(this.#deps.roundsFrom()));
     return { kind: 'done', stamp, floor, record: isWanted ? bytes : undefined };
   }

@@ -53,7 +53,10 @@ export class PlacedRecords {
     return this.#last;
   }
 
-  /** Reads a record, treating garbage-collectable tombstones as absent. Throws EngineError, or MalformedError if `place` does. */
+  /**
+   * Reads a record, treating garbage-collectable tombstones as absent. Throws EngineError, or MalformedError if the record key is
+   * invalid or its bucket doesn't exist.
+   */
   read(recordKey: Uint8Array): ReadRecord {
     const place = this.place(recordKey);
     const read = this.#deps.replica.read(place);

@@ -85,8 +85,8 @@ export type MergedRecord =
       /** True if the change is fsynced before the response is sent. */
       readonly synced: boolean;
       /**
-       * The merged record, returned so that the sender can drop obsolete versions. It is set only if the incoming record contains a
-       * superseded version even though the sender has seen all the writes that this replica has seen.
+       * The merged record, returned so that the sender can drop obsolete versions. It is set only if the sender has already seen
+       * every write that this replica has seen, but still holds a superseded version.
        */
       readonly withoutReplaced?: Uint8Array;
     }
@@ -127,7 +127,7 @@ export class Replica {
     return this.#pending.changesIn(partition);
   }
 
-  /** See `PendingRecords.remove`. Safe only if all replicas of the key may forget the record. Throws EngineError. */
+  /** See `PendingRecords.remove`. Safe only if no replica of the key still needs the record. Throws EngineError. */
   remove(key: RecordPlace, mayRemove: (record: VersionedRecord) => boolean): RemovedRecord {
     return this.#pending.remove(key, mayRemove);
   }
@@ -144,7 +144,7 @@ export class Replica {
     return this.#pending.removeCorrupt(key);
   }
 
-  /** Returns the stored record. A disk failure throws EngineError and never reads as an absent key. */
+  /** Returns the stored record. If the disk fails, throws EngineError instead of reporting the key as absent. */
   read(key: PlacedKey): ReadRecord {
     return this.#pending.read(key.partition, key.recordKey);
   }
@@ -210,7 +210,7 @@ export class Replica {
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
-      // If this is a retry of a write that was already applied, report it as `begun` even if the disk read below fails.
+      // If an earlier attempt already applied this write, a failure of the disk read below must not report it as unapplied.
       begun = replayed;
       // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || options.sync || !this.#isStored(key, held);

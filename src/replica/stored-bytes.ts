@@ -78,7 +78,7 @@ export class StoredBytes implements BackgroundService {
       const ownerClass = layout.ownerClassOf(name);
       const held = ownerClass === undefined ? [] : layout.heldPartitions(ownerClass, layout.self.id);
       const known = this.#buckets.get(name);
-      // The total isn't tracked per partition, so the bucket must be recounted when the node gives up a partition.
+      // The total isn't tracked per partition, so the bucket must be recounted when a partition moves off this node.
       const bucket = known?.isWithin(held) ? known : new CountedBucket(env.clock);
       this.#buckets.set(name, bucket);
       bucket.bytesMax = bytesMax;

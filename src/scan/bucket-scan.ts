@@ -1,4 +1,4 @@
-/** Scans a bucket across the cluster: finds the replicas of each partition, and connects the scan to them. */
+/** Scans a bucket across the cluster by finding the replicas of each partition and reading pages from them. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/coordinator/consistency-level.ts';

@@ -126,7 +126,7 @@ export class PeerPages implements PagesClient {
 
   async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
     const reply = await this.#ask(request, placedBy);
-    // Only release 0.1.0 omits the newest storage format from its handshake.
+    // Release 0.1.0 doesn't support scans. It is the only release whose handshake omits the newest storage format.
     if ('kind' in reply) return { ...reply, isUnsupported: this.#link.peer?.newestStorageFormat === 0 };
     const { range, recordsMax } = request;
     if (reply.reverse || range?.reverse !== true) return responseOf(reply, request);

@@ -174,7 +174,7 @@ export class PartitionPages {
   }
 }
 
-/** Accumulates the pages of consecutive partitions, and counts the data read for them. */
+/** Builds the pages for consecutive partitions, and counts the records and bytes that were read from disk. */
 class PagesInProgress {
   readonly pages: PartitionPage[] = [];
   readRecords = 0;
@@ -212,7 +212,7 @@ class PagesInProgress {
     return true;
   }
 
-  /** Finishes the pages of all partitions before this index. */
+  /** Completes the page of every partition whose index is less than `at`. */
   endBefore(at: number): void {
     while (this.pages.length < at) this.#end(undefined);
   }

@@ -153,7 +153,7 @@ export class PartitionScan<Read> {
       const isEqual = first.hash !== undefined && others.every(({ hash }) => hash === first.hash);
       if (isEqual || others.length === 0) return await this.#settle(range, first, []);
       this.#differs = true;
-      // Limit the listing to the keys that the first replica's page covered.
+      // Don't list keys beyond the end of the first replica's page.
       if (first.through !== undefined) listed = rangeThrough(range, first.through);
     }
     const pages = await this.#ask(owners, replicas, (at) => ({
@@ -195,7 +195,7 @@ export class PartitionScan<Read> {
     return pages.length < replicas.length ? 'failed' : (pages as [PartitionPage, ...PartitionPage[]]);
   }
 
-  /** Reads the keys on which the pages differ. */
+  /** Merges the replicas' pages. If the replicas disagree about a key, reads that key individually. */
   async #settle(
     range: RecordRange,
     first: PartitionPage,
@@ -228,8 +228,8 @@ export class PartitionScan<Read> {
   }
 
   async #newerMap({ layoutVersion }: ScannedOwners): Promise<void> {
-    // Wait for the next map, but with a timeout. It may never arrive, because this node may already have the newer map or the peer
-    // may have reverted to its old one.
+    // Wait for the next cluster map, with a timeout. The map may never arrive, because this node may already be up to date or the
+    // peer may have reverted to its old map.
     await Promise.race([
       this.#deps.layout.reached(layoutVersion + 1),
       sleep(this.#deps.env.timers, newMapMs),

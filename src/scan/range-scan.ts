@@ -41,7 +41,7 @@ export const scanStart: ScanPosition = { partition: partitionId(0), after: undef
 /** The initial and maximum number of partitions that are read concurrently. */
 const aheadMin = 2;
 const aheadMax = 128;
-/** If a partition has at most this many keys, the number of partitions to read ahead doubles. */
+/** The scan doubles the number of partitions that it reads ahead after each partition with at most this many keys. */
 const fewKeys = 128;
 
 /** The page size for listing key groups. It is big enough to span many small groups, but limits wasted reads in a large group. */
@@ -113,7 +113,7 @@ export async function* scanRange<Read>(
   const content = { ...options, recordsMax };
   const ahead: Reading<Read>[] = [];
   const held: HeldBytes = { bytes: 0 };
-  /** The count and total size of each scanned partition's first part, used to estimate how much to read ahead. */
+  /** The number and total size of the first batches read from each partition. Used to estimate how far to read ahead. */
   const seen = { parts: 0, bytes: 0 };
   let width = aheadMin;
   let following: number = from.partition;
@@ -141,7 +141,8 @@ export async function* scanRange<Read>(
       part = await scan.next(rangeAfter(range, part.through));
     }
     keys += part.found.length;
-    // Size the read-ahead to fill half of the buffer. Partitions are similar in size, so nearly every read will then fit.
+    // Read ahead only enough partitions to fill half of the buffer. Partitions are similar in size, so the results nearly always
+    // fit.
     const fitting = Math.floor((aheadBytesMax / 2) * (seen.parts / Math.max(1, seen.bytes)));
     const wanted = keys <= fewKeys ? width * 2 : width >> 1;
     width = Math.max(aheadMin, Math.min(aheadMax, fitting, wanted));

@@ -54,7 +54,10 @@ export interface DataStore {
   close(): Promise<void>;
 }
 
-/** Throws EngineError (locked, corrupt or full) or IdentityError (another node's data). The message includes advice. */
+/**
+ * Opens a data directory. Throws EngineError if it is locked, corrupt or full, and IdentityError if it holds another node's data.
+ * The error message includes advice for the operator.
+ */
 export async function openDataStore(
   dependencies: DataStoreDependencies,
   options: DataStoreOptions,

@@ -48,7 +48,7 @@ export class Certificates implements BackgroundService {
   #problem: string | undefined;
   /** The credentials that passed the test handshake most recently. */
   #accepted: Credentials | undefined;
-  /** Why other nodes reject the current certificate. */
+  /** The reason that other nodes would reject the current certificate, if any. */
   #rejection: string | undefined;
   #loggedAlarms: readonly string[] = [];
   #isLooking = false;
@@ -210,7 +210,7 @@ export class Certificates implements BackgroundService {
     this.#loggedAlarms = alarms;
   }
 
-  /** Reports a problem only after two consecutive polls find it, because the files may be partially written. */
+  /** Reports a problem only if it persists for two consecutive polls, because the files may be partially written. */
   #reject(found: string, problem: string): void {
     const isNew = this.#rejected !== found;
     this.#rejected = found;

@@ -19,7 +19,7 @@ export type CredentialTexts = CredentialFiles;
 
 export interface Credentials {
   readonly context: SecureContextOptions;
-  /** The node's own certificate, followed by those of its issuers that were found in the files. */
+  /** The node's own certificate, followed by any issuer certificates that were found in the files. */
   readonly chain: readonly [ChainLink, ...ChainLink[]];
   /** The certificate's subject. */
   readonly bearer: Caller;

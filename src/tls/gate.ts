@@ -27,7 +27,7 @@ export interface GateOptions {
   readonly certificates: Requirement;
   /** Runs extra checks on a caller whose certificate is valid. Returns the reason to reject the caller, if any. */
   readonly problemOf?: (caller: Caller) => string | undefined;
-  /** The advice to include in each kind of rejection. */
+  /** The advice to add to the error message, for each reason that a connection can be rejected. */
   readonly advice: { readonly plainText: string; readonly noCertificate: string };
   /** The ALPN protocol (RFC 7301). */
   readonly protocol: 'h2' | 'http/1.1';
@@ -139,7 +139,7 @@ export class Gate {
     if (arrival === undefined) return;
     if (this.#options.tls === 'optional') arrival.enter(socket, undefined);
     else {
-      // The CLI matches "takes TLS only" to add its own advice.
+      // The CLI looks for the phrase "takes TLS only" in this message and adds its own advice.
       const problem = `this port takes TLS only, but the connection is plaintext: ${this.#options.advice.plainText}`;
       this.#reject(arrival, socket, 'plain-text', problem);
     }

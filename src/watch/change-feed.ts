@@ -195,8 +195,8 @@ export class ChangeFeed implements BackgroundService {
   }
 
   /**
-   * Returns a time in Unix microseconds. A reader at `position` has seen all the data that the replicas of the reader's partitions
-   * held at that time. Returns 0 if no such time is known, for example during a membership change.
+   * Returns the time, in Unix microseconds, up to which a reader at `position` is current. The reader has seen everything that any
+   * replica of its partitions held at that time. Returns 0 if the time is unknown, for example during a membership change.
    */
   knownUntil({ ownerClass, others }: FollowedShare, position: number): number {
     if (others.size === 0) return position >= (this.#log?.end ?? 0) ? this.#deps.env.clock.wallMicros() : 0;

@@ -127,7 +127,7 @@ function keysOf({ from, to }: FollowChanges): WatchedKeys {
 }
 
 interface ListPosition {
-  /** The listing resumes at the first partition whose number is greater than or equal to this one. */
+  /** The listing resumes at this partition, or at the next watched partition if this one isn't watched. */
   readonly partition: number;
   /** The last record key sent from this partition, or empty. */
   readonly after: Uint8Array;
@@ -139,8 +139,8 @@ interface RecordPage extends ListPosition {
 }
 
 /**
- * The maximum number of partitions per page. This limit makes the follower call often enough to keep the log alive, even if all
- * partitions are empty.
+ * The maximum number of partitions per page. Even if all partitions are empty, this limit ensures that the follower sends requests
+ * often enough to keep the change log from being discarded.
  */
 const partitionsPerPage = 256;
 

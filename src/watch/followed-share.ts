@@ -51,10 +51,10 @@ export interface FollowedShare {
   readonly others: ReadonlySet<NodeId>;
 }
 
-/** The size of the cache. Watches of the same bucket usually have the same share. */
+/** The maximum number of cached results. Watches of the same bucket usually follow the same partitions on this node. */
 const keptMax = 1_000;
 
-/** Caches this node's shares for the current cluster map. */
+/** Caches which partitions this node serves for each watch under the current cluster map. */
 export class FollowedShares {
   readonly #self: NodeId;
   readonly #layout: WatchedLayout;

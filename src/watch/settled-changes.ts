@@ -57,7 +57,7 @@ export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
   /** The sync in progress for each owner class. Concurrent callers wait for it, and then start another sync if necessary. */
   readonly #runs = new Map<number, Promise<void>>();
-  /** When unrepairable keys were first seen, by owner class and node. */
+  /** The time at which this node first found keys that it couldn't repair, for each owner class and peer. */
   readonly #leftSinceMs = new Map<string, number>();
 
   constructor(dependencies: SettledChangesDependencies) {
@@ -65,9 +65,9 @@ export class SettledChanges {
   }
 
   /**
-   * Returns true once enough peers hold this replica's data. Keeps trying until `untilMs` (monotonic). Gives up early if the log is
-   * gone. It also gives up if the cluster map changes, because the bucket may then have different replicas. Rejects with
-   * EngineError.
+   * Returns true once enough peers hold this replica's data. Retries until `untilMs` (monotonic), but gives up early if the change
+   * log has been discarded. It also gives up if the cluster map changes, because the bucket may then have different replicas.
+   * Rejects with EngineError.
    */
   async settle(query: ChangesQuery, untilMs: number): Promise<boolean> {
     const { env, feed, layout } = this.#deps;

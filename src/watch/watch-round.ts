@@ -58,8 +58,8 @@ const waitMsFirst = 250;
 const unreachableMsMax = 1_000;
 const retryMs = 50;
 /**
- * The number of pending changes at which the listing of existing keys pauses to send those changes. This is well below the capacity
- * of the smallest log, which holds 1,000 changes even with keys of the maximum length.
+ * The listing of existing keys pauses to send pending changes once this many have accumulated. This is well below the capacity of
+ * the smallest log, which holds 1,000 changes even with keys of the maximum length.
  */
 const changesBehindMax = 100;
 const nothing = new Uint8Array(0);
@@ -170,7 +170,7 @@ export class WatchRound {
       const settled = this.#settle(replica, false).then(() => this.#settled(replica));
       settled.catch((error: unknown) => this.#over.reject(error));
     }
-    // Start with short polls, so that the client soon gets a token that includes failover positions.
+    // Start with short polls, so that the client quickly gets a resume token that also works on other replicas.
     let withinMs = 0;
     while (await this.#readOn(replica, withinMs)) withinMs = Math.min(waitMs, 2 * withinMs + waitMsFirst);
   }
@@ -258,7 +258,8 @@ export class WatchRound {
         const { value } = response;
         if (value.lost) this.end({ lost: { node, log, position } });
         else if (this.#isOver) return undefined;
-        // Drop the response's failover positions if the map has changed, because the replicas may now share different partitions.
+        // The response includes positions in other replicas' logs, for use in a failover. Drop them if the cluster map has changed,
+        // because the replicas may have different partitions in common.
         else return plans.renewed(plan) === plan ? value : { ...value, others: [] };
       } else if (response.kind === 'unable') this.end({ unable: node });
       else {

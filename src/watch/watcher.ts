@@ -7,11 +7,11 @@ import type { WatchedLayout } from './followed-share.ts';
 
 export interface WatchMessage {
   readonly entries: readonly RangeEntry[];
-  /** True if the entries list existing records. Tombstones among them are not reported as changes. */
+  /** True if the entries come from a listing of existing records. In that case, tombstones are not reported as changes. */
   readonly isListed: boolean;
   /** See `KeyChange.replayed`. */
   readonly isReplayed: boolean;
-  /** True if changes before this message may be missing. */
+  /** True if the watch may have missed changes before this message. */
   readonly isGap: boolean;
   /** See `WatchResponse.synced`. */
   readonly isSynced: boolean;

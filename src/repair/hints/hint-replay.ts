@@ -1,11 +1,11 @@
 /**
  * Replays hints, oldest first, once their target is up (Dynamo, section 4.6). Each hint is sent as an ordinary merge, and is
- * removed only after the target has made it durable. The rate and the in-flight hints are limited per target, because all peers
- * replay at once when a node returns.
+ * removed only after the target has made it durable. The send rate and the number of in-flight hints are limited per target,
+ * because all peers replay their hints at once when a node comes back.
  *
- * If the target is no longer a replica of the key, the hint goes to the current replicas. Old hints are dropped in favor of
- * anti-entropy, because the target may have collected newer tombstones. Hints that counted toward an acknowledged write never
- * expire, because they may be the only copy of that write.
+ * If the target is no longer a replica of the key, the hint goes to the current replicas. Old hints are dropped, because the target
+ * may have garbage-collected newer tombstones. Anti-entropy repairs those keys instead. A hint that counted toward an acknowledged
+ * write never expires, because it may be the only copy of that write.
  */
 
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
@@ -237,7 +237,7 @@ export class HintReplay implements BackgroundService {
     const nowMs = env.clock.monotonicMs();
     const rate = this.#rates.get(target) ?? new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
     this.#rates.set(target, rate);
-    // A hint waits only until the hints before it are paid for. Unlike in `RateLimiter`, its own size doesn't add to its delay.
+    // A hint's delay depends only on the size of earlier hints. Unlike in `RateLimiter`, its own size doesn't count.
     const waitMs = rate.waitMs(nowMs);
     rate.charge(bytes, nowMs);
     if (waitMs > 0) await sleep(env.timers, waitMs, this.#tasks.signal);
@@ -277,8 +277,8 @@ export class HintReplay implements BackgroundService {
     const { recordKey, record } = hint;
     // Read the version first, because the map may change while the hint is being marked as sent.
     const mapNumber = layout.version;
-    // Don't trust `hint.unsent` if the map lists one of the hint's writes as settled. In that case, the hint was already sent, and
-    // the flag is set only because this store was rolled back.
+    // Don't trust `hint.unsent` if the cluster map shows that one of the hint's writes was already delivered. In that case, the
+    // flag is set only because this store was rolled back.
     const isUnsent =
       hint.unsent &&
       !coordinatingReplicasOf(decodeRecord(record, crc32)).some((actor) =>
@@ -287,7 +287,7 @@ export class HintReplay implements BackgroundService {
     // Only a hint's first delivery attempt can include the watermarks of the new replicas. Don't waste that attempt if all of them
     // are down.
     if (isUnsent && replicas?.every((replica) => !peers.isUp(replica)) === true) return 'unreachable';
-    // If the hint was sent before, its watermark belongs to the original target's store and doesn't apply to these replicas.
+    // The watermark in a previously sent hint describes the original target's store, so it doesn't apply to these replicas.
     const marked = replicas?.map((replica) => ({
       home: replica,
       receiverMark: isUnsent ? peers.storedMarkOf(replica) : 0,
@@ -325,8 +325,8 @@ export class HintReplay implements BackgroundService {
   }
 
   /**
-   * Marks a hint as sent. A write that has never left this store can't have been deleted, no matter how old it is. That guarantee
-   * ends once the write is sent. The key's hints for all other targets are marked too, because the receiver may forward the write.
+   * Marks a hint as sent. An unsent hint is safe to deliver at any age, because a write that has never left this store can't have
+   * been deleted. The key's hints for all other targets are also marked as sent, because the receiver may forward the write.
    */
   async #aboutToSend(target: NodeId, { recordKey }: Hint): Promise<void> {
     const { hints, peers } = this.#deps;

@@ -1,7 +1,7 @@
 /**
- * Decides which hints a membership change must wait for. It waits for hints that counted toward an acknowledged write, because they
- * may be the write's only copy. After the change, the new replicas might reject a hint that was meant for a former replica, and a
- * departing node would take its hints with it. `HintReplay` does the actual delivery.
+ * Decides which hints must be delivered before a membership change can finish. These are the hints that counted toward an
+ * acknowledged write, because such a hint may be the write's only copy. After the change, the new replicas might reject a hint that
+ * was meant for a former replica, and a departing node's hints would be lost. `HintReplay` does the actual delivery.
  */
 
 import type { NodeId } from '../../core/identity.ts';
@@ -31,9 +31,9 @@ export class HintTransfer {
   readonly #deps: HintTransferDependencies;
   /** For each target, how far the age index has been scanned without finding a hint that blocks the change. */
   readonly #passed = new Map<NodeId, HintOrder>();
-  /** For each target, the timestamp of the oldest hint that was newly counted toward a write quorum since the last check. */
+  /** For each target, the creation time of the oldest hint that has been counted toward a write quorum since the last check. */
   readonly #counted = new Map<NodeId, number>();
-  /** When the change started waiting for hints under the current map. */
+  /** The time at which the membership change started waiting for hints under the current cluster map. */
   #sinceMicros: number | undefined;
   readonly #givenUp = new Set<NodeId>();
 
@@ -51,12 +51,12 @@ export class HintTransfer {
     this.#sinceMicros = undefined;
   }
 
-  /** Returns a target whose hints block the change, if any. Rejects with EngineError. */
+  /** Returns a target whose undelivered hints block the membership change, if any. Rejects with EngineError. */
   async waitsFor(signal: AbortSignal): Promise<NodeId | undefined> {
     const { hints, replay, env, log, layout } = this.#deps;
     this.#sinceMicros ??= env.clock.wallMicros();
-    // Clients may keep adding hints, so only a leaving node waits for hints stored after the wait began. Other nodes replay those
-    // hints after the change.
+    // Client writes may keep creating hints, so ignore hints that were stored after the wait began. They are replayed after the
+    // membership change. The exception is a node that is leaving, which must wait for all of its hints.
     const untilMicros = isLeaving(layout.map, layout.self.id) ? Number.POSITIVE_INFINITY : this.#sinceMicros;
     for (const target of [...hints.targets().keys()]) {
       if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, signal))) continue;

@@ -133,8 +133,8 @@ export class HintedWriter {
   }
 
   /**
-   * Merges this node's hints for the key. `complete` is true if every target has the same hint and that hint contains only writes
-   * that this node coordinated. A hint that was stored on behalf of another node may lack this node's own writes.
+   * Merges this node's hints for the key. `complete` is true if every target has the same hint and this node coordinated all the
+   * writes in it. The second condition is needed because a hint stored for another coordinator may lack this node's own writes.
    */
   #known(
     key: WrittenKey,

@@ -57,7 +57,7 @@ export class RejectingTargets {
       if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
-      // A target that is down rejects nothing, but the new replicas of its keys may still reject its misplaced hints.
+      // Keep the entry of a target that was already down, because other replicas may still be rejecting its misplaced hints.
       if (!hints.targets().has(target) || (wasUp && !peers.isUp(target))) this.#rejected.delete(target);
     }
   }

@@ -1,6 +1,6 @@
 /**
- * Finds this store's settled epoch: the newest epoch up to which none of the store's own writes is still waiting in a hint. See
- * core/cluster-map/settled-stores.ts.
+ * Finds this store's newest settled epoch. An epoch is settled once no hint holds a write that this store coordinated in that epoch
+ * or an earlier one. See core/cluster-map/settled-stores.ts.
  */
 
 import type { Actor } from '../../core/causality/clocks.ts';
@@ -24,7 +24,7 @@ export interface SettledEpochDependencies {
 export async function findSettledEpoch(dependencies: SettledEpochDependencies): Promise<number> {
   const { hints, replicaId, newest, flush } = dependencies;
   let settled = epochPlace(replicaId, newest());
-  // After the flush, every write that already has an epoch is visible in the hints. Later writes get greater epochs.
+  // After the flush, the hints for all writes in the epochs issued so far are readable. Later writes get higher epochs.
   await flush();
   for await (const { record, counted } of hints.stored()) {
     if (!counted) continue;

@@ -94,7 +94,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
 
   start(): void {
     this.#tasks.every(this.#passMs, () => this.pass());
-    // The store's uptime counter falls behind unless it's read regularly.
+    // Poll the store's uptime counter, because it falls behind if it isn't read regularly.
     this.#tasks.every(pollMs, this.#deps.runningMs);
   }
 
@@ -130,7 +130,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   async #poll(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
     const { replica, policy, index, throttle, collectLinearizable } = this.#deps;
     const place = this.#ownedPlace(entry.recordKey);
-    // Most entries are too recent to be due, so skip reading their records.
+    // Most entries are too recent to be collected, so skip reading their records.
     if (place === undefined || !this.#mayBeDue(entry, place)) return;
     this.#keysRead++;
     const read = replica.readDisk(place);
@@ -163,7 +163,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     const { replica, index } = this.#deps;
     const collected = this.#collectedBy(place);
     if (collected === undefined || this.#tasks.signal.aborted) return;
-    // Persist the collection watermark first, so that hints that could undo this deletion are rejected even after a crash.
+    // Persist the collection watermark first. Even after a crash, this node must reject hints that could undo the deletion.
     await index.raiseCollected(place.partition, collected);
     const now = this.#collectedBy(place);
     if (now === undefined || now.mark > collected.mark || now.diedMicros > collected.diedMicros) return;

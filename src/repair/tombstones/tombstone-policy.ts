@@ -71,9 +71,7 @@ export type TombstoneState =
   /** The caller must pass `collected` to `TombstoneStore.raiseCollected` before removing the record. */
   | { readonly kind: 'deletable'; readonly collected: Collected };
 
-/**
- * `#arriving` is pruned whenever an exchange starts. Between exchanges, it is pruned only once it has at least this many entries.
- */
+/** The minimum size at which `#arriving` is pruned between exchanges. It is always pruned when an exchange starts. */
 const arrivingMin = 4_096;
 
 export class TombstonePolicy {
@@ -116,7 +114,7 @@ export class TombstonePolicy {
 
   /**
    * Updates the index for a record change. Must be called synchronously just before the change is queued for the disk, so that the
-   * index entry is queued first. Rewriting the same bytes keeps their arrival time.
+   * index entry is queued first. If a record is rewritten with identical bytes, its arrival time doesn't change.
    */
   changed(
     { recordKey, partition }: Pick<CheckedPlace, 'recordKey' | 'partition'>,
@@ -135,8 +133,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Returns the running time to record as an exchange's start, which may be earlier than now. Every tombstone that arrived before
-   * that time is on disk, so listings include it.
+   * Returns the start time to record for an anti-entropy exchange, measured in store uptime. The time may be in the past. It is
+   * chosen so that every tombstone that arrived earlier is already on disk and will appear in the exchange's key listings.
    */
   exchangeStart(): number {
     this.#dropStored();
@@ -146,8 +144,8 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether listings must omit the record, because it has been dead for longer than the grace period and every other replica has
-   * received it. A replica that has collected the record then looks the same as one that hasn't.
+   * Whether key listings must omit the record. This is true if it was deleted or expired more than a grace period ago and every
+   * other replica has received it. Omitting it makes the listings match, whether or not a replica has garbage-collected it yet.
    */
   isAged(recordKey: Uint8Array, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
@@ -172,7 +170,7 @@ export class TombstonePolicy {
 
   /**
    * Whether this node allows the leader to collect a linearizable key's tombstone. All other replicas must have held the record
-   * long enough, and their stores must be fenced against a rollback.
+   * long enough, and this node must be able to detect a rollback of their stores (see core/repair/store-fence.ts).
    */
   isForgettable(place: CheckedPlace, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
@@ -200,7 +198,7 @@ export class TombstonePolicy {
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
-      // Round the time of death up by a fraction of the grace period, so that most deletions don't have to persist a new maximum.
+      // Round the deletion time up by a fraction of the grace period, so that most removals don't have to persist a new maximum.
       const diedMicros = Math.ceil(death.deadSinceMicros / aheadMicros(rules) + 1) * aheadMicros(rules);
       return { kind: 'deletable', collected: { mark: times.collectedMark, diedMicros } };
     }
@@ -221,8 +219,8 @@ export class TombstonePolicy {
 
   /**
    * Whether a late hint is safe to accept even though the tombstones in `collected` are gone (see `outlivesCollected` in core).
-   * This relies on `#isKnownElsewhere`, which retains tombstones whose clocks name a store outside the key's replicas. Throws
-   * MalformedError for an invalid record.
+   * This relies on `#isKnownElsewhere`, which keeps a tombstone if its vector clock has an entry for a store that isn't a replica
+   * of the key. Throws MalformedError for an invalid record.
    */
   outlives(place: HintedPlace, record: Uint8Array, { diedMicros }: Collected): boolean {
     const replicas = this.#otherReplicasOf(place);
@@ -239,7 +237,7 @@ export class TombstonePolicy {
     );
   }
 
-  /** Returns the exchange cutoffs for the key's partition. */
+  /** Returns the cutoff times that show which records anti-entropy has delivered to all of the key's other replicas. */
   comparedOf(place: CheckedPlace): ReplicasCompared {
     return this.#deps.exchanges.of(stableOwnerClass(place.bucket.replication), this.#otherReplicasOf(place));
   }
@@ -271,9 +269,9 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether the tombstone must be kept because it supersedes a write that another store may still hold in an undelivered hint. A
-   * node that isn't a replica creates such writes for requests at ANY when no replica is reachable. Until a membership change ends,
-   * ordinary writes by the key's former replicas look the same, so their tombstones are kept too.
+   * Whether the tombstone must be kept because it supersedes a write that another store may still hold in an undelivered hint. This
+   * happens when no replica is reachable and another node accepts a write at consistency level ANY. Ordinary writes by the key's
+   * former replicas are indistinguishable from such writes, so their tombstones are also kept until the membership change ends.
    */
   #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
     const { exchanges, layout } = this.#deps;

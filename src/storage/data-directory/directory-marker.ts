@@ -4,7 +4,7 @@
  *
  * At each start, the node creates a marker with a new name and removes the old markers. This lets the node detect that an older
  * copy was restored over the directory. Moving the directory within a file system preserves the marker. Moving it to another disk
- * counts as a copy, but the only consequence is that the store takes a new replica ID.
+ * counts as a copy, but the only consequence is that the store generates a new replica ID.
  *
  * Two cases go undetected. One is a volume or machine snapshot. The other is a copy that is taken while the node is running and is
  * restored over the directory before the node restarts.

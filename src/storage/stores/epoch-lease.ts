@@ -55,7 +55,8 @@ export class EpochLease implements OwnReplica {
   #refill: Promise<void> | undefined;
 
   /**
-   * `stored` is the durable lease for this run. It starts where the previous lease, `before`, ended. See `nextLease` for `firstId`.
+   * `stored` is the durable lease for this run, and starts where the previous lease (`before`) ended. `firstId` is the replica ID
+   * that the store was created with.
    */
   constructor(
     env: Env,

@@ -72,7 +72,7 @@ interface Flight {
 
 const entriesPerTick = 64;
 /**
- * The fraction of the space available to hints that don't count toward a write's consistency level. The rest is reserved for hints
+ * Hints that don't count toward a write's consistency level may use only this fraction of the space. The rest is reserved for hints
  * that do count, because a client's write fails if such a hint can't be stored.
  */
 const uncountedShare = 0.9;
@@ -190,7 +190,8 @@ export class HintStore {
   }
 
   /**
-   * Returns the hint for an entry from `oldest`, or `undefined` if it is gone. Removes a corrupt hint. Rejects with EngineError.
+   * Looks up the hint for an age index entry that `oldest` returned. Returns `undefined` if the hint no longer exists, and removes
+   * the hint if it is corrupt. Rejects with EngineError.
    */
   async at(target: NodeId, place: HintOrder): Promise<Hint | undefined> {
     const { recordKey, keptAtMicros } = place;
@@ -306,8 +307,8 @@ export class HintStore {
       keptAtMicros: older.keptAtMicros,
       receiverMark: older.receiverMark,
       counted: older.counted || how.counted,
-      // Merging in another store's versions clears the flag. Merging in a record that this store created sets the flag, because
-      // that record already accounts for every version that this store holds.
+      // Merging in another store's versions clears `madeHere`. Merging in a record that this store created sets it, because that
+      // record already accounts for every version that this store holds.
       madeHere: how.madeHere || (older.madeHere && same),
       unsent: how.unsent && older.unsent,
     };

@@ -34,7 +34,7 @@ import type { StoreDependencies } from './store-dependencies.ts';
 /** The maximum number of layout changes to list in an error message. */
 const changesShownMax = 5;
 
-/** The previous identity of a store that has taken a new replica ID. */
+/** The previous identity of a store that has switched to a new replica ID. */
 export interface FormerStore {
   readonly replicaId: number;
   /** The watermark that the store had under that ID. */
@@ -77,7 +77,7 @@ export async function openIdentityStore(
   const copied = moved || former.setBack || hasForgotten;
   // A copy needs a new replica ID. Otherwise, it could reuse dots that the original directory issued after the copy was made.
   const previous = copied ? { ...former, ...newIdOver(former, deps.env) } : former;
-  // If the last run may have sent dots that are not on disk, the existing epochs must never issue another dot. To ensure this,
+  // If the last run may have sent dots that are not on disk, no more dots may be issued in the existing epochs. To ensure this,
   // raise the epoch floor to the start of the new lease, which is above every epoch used so far.
   const forgotten = deps.engine.tailDropped || (!previous.endedClean && previous.bufferedDots);
   const before = forgotten ? { ...previous.epochs, floor: previous.epochs.lease } : previous.epochs;
@@ -396,7 +396,7 @@ export class IdentityStore {
   }
 
   /**
-   * Stops the store because peers have proved that it was rolled back. Later calls fail with `error`, and the store takes a new
+   * Stops the store because peers have proved that it was rolled back. Later calls fail with `error`, and the store generates a new
    * replica ID at the next start.
    */
   async retire(error: EngineError): Promise<void> {

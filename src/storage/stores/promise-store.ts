@@ -74,7 +74,10 @@ export class PromiseStore {
     return highest;
   }
 
-  /** Returns the latest Paxos promise's in-flight write, which may reject with EngineError, or `undefined` if there is none. */
+  /**
+   * Returns the pending disk write for the partition's latest Paxos promise, or `undefined` if there is none. The write may reject
+   * with EngineError.
+   */
   storing(place: KeyPartition): Promise<void> | undefined {
     return this.#held.get(place)?.storing;
   }
@@ -91,7 +94,7 @@ export class PromiseStore {
       () => {
         held.storing = undefined;
       },
-      // After a failure, the store rejects all further operations.
+      // A failure needs no handling here, because the store then rejects all further operations.
       () => undefined,
     );
     return storing;

@@ -113,7 +113,7 @@ export class RecordStore {
   }
 
   /**
-   * Removes a record without leaving a tombstone. This is safe only if all replicas of the key may forget the record (see
+   * Removes a record without leaving a tombstone. This is safe only if no replica of the key still needs the record (see
    * src/replica/pending-records.ts). Resolves and rejects like `write`.
    */
   remove(partition: PartitionId, recordKey: Uint8Array, options: { readonly sync: boolean }): Promise<void> {
@@ -207,7 +207,7 @@ export class RecordStore {
   #open(engineKey: Uint8Array, value: Uint8Array): StoredRead {
     const record = openValue(this.#crc32, engineKey, value);
     if (record !== undefined) {
-      // Clear any stale entry. An iterator on an older snapshot may have reported the record as corrupt after it was repaired.
+      // The record is intact, so unmark it. An iterator on an older snapshot may have marked it as corrupt after it was repaired.
       if (this.#corruptKeys.size > 0) this.#corruptKeys.delete(mapKeyOf(engineKey));
       return { kind: 'found', record };
     }
@@ -233,7 +233,7 @@ function engineKeyOf(partition: PartitionId, recordKey: Uint8Array): Uint8Array 
   return key;
 }
 
-/** Returns the smallest engine key that sorts after the key of `recordKey`. */
+/** Returns the engine key that immediately follows this record's engine key in sort order. */
 function behind(partition: PartitionId, recordKey: Uint8Array): Uint8Array {
   const key = engineKeyOf(partition, recordKey);
   const next = new Uint8Array(key.length + 1);

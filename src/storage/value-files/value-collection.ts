@@ -55,7 +55,7 @@ export class ValueCollection {
     this.#poll(filesExaminedPerRollover);
   }
 
-  /** Called periodically if values may have been deleted. */
+  /** Examines one file, unless a collection is already running. A timer calls this when values may have been deleted. */
   timePassed(): void {
     if (this.#polls === 0) this.#poll(1);
   }
@@ -119,7 +119,7 @@ export class ValueCollection {
     }
   }
 
-  /** Returns `undefined` if the disk can't read the values. */
+  /** Returns `undefined` if the values can't be read from disk. */
   #copiesOf(values: readonly FoundValue[]): readonly LargeValue[] | undefined {
     try {
       // A corrupt value is copied as is, so readers still detect the corruption.

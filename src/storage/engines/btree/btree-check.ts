@@ -247,7 +247,7 @@ class BtreeCheck {
 
   #overflow(first: number, count: number, length: number, from: number): Buffer {
     const { pageLength, lastPage } = this.#meta;
-    // Extra pages are valid, because a shorter value may have replaced a longer one in place.
+    // A value may have more pages than it needs, because it may have overwritten a longer value in place.
     if (first + count - 1 > lastPage || count * pageLength < headerLength + length) {
       throw this.#corrupt(`page ${from} has a large value of the wrong length`);
     }

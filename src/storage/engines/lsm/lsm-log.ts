@@ -81,8 +81,8 @@ function fragmentEnd(bytes: Uint8Array, at: number, blockEnd: number): number | 
 }
 
 /**
- * Classifies a log that has a bad fragment at `at`. The log is torn if no intact fragment follows. The search for one tries every
- * offset, because the bad fragment's length field may be corrupt.
+ * Classifies a log that has a bad fragment at `at`. The log is torn if no intact fragment follows. This function checks every later
+ * offset for an intact fragment, because the bad fragment's length field may be corrupt.
  */
 function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'damaged' {
   for (let probe = at + 1; probe + headerLength <= bytes.length; probe++) {

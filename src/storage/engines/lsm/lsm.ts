@@ -38,7 +38,7 @@ const cacheBytes = 64 * 2 ** 20;
 /** With the default of 2 MiB, a store of a few GiB would need thousands of open files. */
 const tableFileBytes = 8 * 2 ** 20;
 
-/** The number of entries to fetch per call, because each call costs as much as reading several entries. */
+/** The number of entries to fetch per call. Batching amortizes the overhead of the call, which exceeds the cost of an entry. */
 const entriesPerPage = 256;
 /** A seek costs as much as reading this many entries. */
 const entriesPerSeek = 16;
