@@ -14,7 +14,7 @@ const (
 	backoffMax  = time.Second
 )
 
-// An operation holds what the retry loop needs to know about a call.
+// An operation describes the call that is being attempted.
 type operation struct {
 	name  string
 	write bool
@@ -39,8 +39,9 @@ type attempts struct {
 	misconfigured string
 }
 
-// failed records the failure of the last attempt. It returns the error to report if the operation is not retried. The
-// ended argument is non-nil if the operation must stop because its context is done or the client is closed.
+// failed records the failure of the last attempt. It returns the error to report if the operation is not retried. If
+// the operation must stop because its context is done or the client is closed, the caller passes that error as the
+// second argument.
 func (a *attempts) failed(f failure, ended error) *Error {
 	e := &Error{
 		Op:          a.op.name,
@@ -79,13 +80,13 @@ func (a *attempts) connectFailureMessage(cause *connectFailure) string {
 	return cmp.Or(a.misconfigured, message)
 }
 
-// interruptedBy updates e to show that err interrupted the wait for the next attempt.
+// interruptedBy sets the error's code and cause from err, which interrupted the wait between attempts.
 func (e *Error) interruptedBy(err error) *Error {
 	e.Code, e.cause = codeOf(err), err
 	return e
 }
 
-// next reports whether to retry after f, and how long to wait first.
+// next reports whether to retry after a failure, and how long to wait first.
 func (a *attempts) next(f failure, ended bool, remaining time.Duration) (delay time.Duration, again bool) {
 	if a.count >= a.limit || !f.retryable(ended) {
 		return 0, false
@@ -114,8 +115,8 @@ func raceBackoff(races int, cycle time.Duration) time.Duration {
 	return rand.N(max(ceiling, 1))
 }
 
-// attempt runs an operation, retrying until it succeeds or fails permanently. The once callback makes a single attempt
-// against a.endpoint. On failure, the callback also reports whether the request may have been sent.
+// attempt runs an operation, retrying until it succeeds or fails permanently. The callback makes a single attempt
+// against a.endpoint. If that attempt fails, the callback also reports whether the request may have been sent.
 func (c *Client) attempt(ctx context.Context, op operation, once func(ctx context.Context, a *attempts) (sent bool, err error)) error {
 	ctx, cancel := context.WithTimeout(ctx, c.options.timeout)
 	defer cancel()

@@ -126,8 +126,9 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	return b.items(ctx)
 }
 
-// proto encodes the mutation and returns its request ID. The encoded mutation combines the batch's options with its
-// own, which take precedence. It can therefore be resent unchanged in a smaller batch.
+// proto encodes the mutation and returns its request ID. It copies the batch's options into the mutation, whose own
+// options take precedence. This makes the mutation self-contained, so a retry can resend it unchanged in a smaller
+// batch.
 func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mutation, RequestID) {
 	id := RequestID(batch.GetRequestId()).item(index)
 	own := proto.CloneOf(batch)
@@ -146,7 +147,7 @@ func (m Mutation) proto(batch *kindredv1.WriteOptions, index int) (*kindredv1.Mu
 	return &kindredv1.Mutation{Op: &kindredv1.Mutation_Delete{Delete: del}}, RequestID(own.RequestId)
 }
 
-// selectItems returns the elements of all at the given indexes.
+// selectItems returns the items at the given indexes.
 func selectItems[T any](all []T, indexes []int) []T {
 	selected := make([]T, len(indexes))
 	for i, index := range indexes {
@@ -175,7 +176,8 @@ type batch[T any] struct {
 	ids []RequestID
 	// markRetries flags the given items as retries of writes that may already have been applied. It is nil for reads.
 	markRetries func(pending []int)
-	// call sends the pending items. The indexes that the returned receiver yields are positions in the pending slice.
+	// call sends the pending items and returns a receiver for the responses. Each response's index refers to the
+	// pending slice, not to the whole batch.
 	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[T], error)
 }
 
@@ -189,7 +191,7 @@ type itemState struct {
 	failed *Error
 }
 
-// errItemsLeft ends an attempt in which every item got a response, but some failed transiently.
+// errItemsLeft is returned by an attempt in which every item got a response, but some items must be retried.
 var errItemsLeft = status.Error(codes.Unavailable, "some items must be retried")
 
 // items runs the batch and yields the results. It retries an item only if the item failed transiently or the call was
@@ -199,7 +201,7 @@ func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 	return func(yield func(BatchItem[T]) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		// The buffer holds every item, so a slow consumer doesn't use up the call's timeout.
+		// The channel has room for every item, so a slow consumer can't cause the call to time out.
 		items := make(chan BatchItem[T], b.size)
 		go func() {
 			defer close(items)
@@ -252,7 +254,7 @@ func (b *batch[T]) unfinished(index int, state itemState, call error) error {
 	return &item
 }
 
-// failed records a failure response for an item and returns the error to report if there is no retry.
+// failed records that an item failed. It returns the error to report if the item is not retried.
 func (b *batch[T]) failed(index int, state *itemState, a *attempts, f failure) *Error {
 	// Work on a copy, because this item's unknown outcome must not affect the other items.
 	item := *a

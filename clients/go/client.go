@@ -84,7 +84,7 @@ func (c *Client) Close() error {
 	return c.endpoints.close()
 }
 
-// closedError returns ErrClosed once the client is closed.
+// closedError returns ErrClosed if the client is closed, and nil otherwise.
 func (c *Client) closedError() error {
 	if c.ctx.Err() != nil {
 		return ErrClosed

@@ -132,7 +132,7 @@ func (c Condition) result(applied bool, written *WriteResult, current *kindredv1
 	return result
 }
 
-// conditionalPut calls the stub's Put, and fails if the current value in the response is a CRDT.
+// conditionalPut sends a Put RPC. It returns a type mismatch error if the response shows that the key holds a CRDT.
 func conditionalPut(
 	kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.PutRequest, opts ...grpc.CallOption,
 ) (*kindredv1.PutResponse, error) {
@@ -143,7 +143,8 @@ func conditionalPut(
 	return response, errorOf(mismatchIfCRDT(response.GetCurrent()))
 }
 
-// conditionalDelete calls the stub's Delete, and fails if the current value in the response is a CRDT.
+// conditionalDelete sends a Delete RPC. It returns a type mismatch error if the response shows that the key holds a
+// CRDT.
 func conditionalDelete(
 	kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.DeleteRequest, opts ...grpc.CallOption,
 ) (*kindredv1.DeleteResponse, error) {

@@ -19,7 +19,7 @@ type Counter struct {
 	// inFlight is true while a call is in flight. waiting holds the calls queued behind it, in order.
 	inFlight bool
 	waiting  []*sum
-	// writer is accessed only by the call in flight.
+	// writer is accessed only by the goroutine that is making the current call.
 	writer *writer
 }
 
@@ -28,7 +28,7 @@ type sum struct {
 	ctx    context.Context
 	amount int64
 	sent   bool
-	// abandoned is the sum of the additions in amount whose callers have stopped waiting.
+	// abandoned is the portion of amount that was added by callers who have stopped waiting.
 	abandoned int64
 	result    *Future[int64]
 }
@@ -83,7 +83,7 @@ func (c *Counter) join(ctx context.Context, n int64) (*sum, error) {
 			return last, nil
 		}
 	}
-	// Other callers share this call, so it must outlive the first caller's context.
+	// Other callers may join this call, so it must not be canceled when the first caller's context is.
 	s := &sum{
 		ctx: context.WithoutCancel(ctx), amount: n, result: &Future[int64]{op: op, done: make(chan struct{})},
 	}

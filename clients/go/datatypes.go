@@ -237,8 +237,8 @@ func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv
 	return response, nil
 }
 
-// markingRetries wraps the stub's Update to mark every call after the first as a retry. When a node receives a retry,
-// it first checks whether the change has already been applied.
+// markingRetries wraps the Update RPC so that every call after the first is marked as a retry. When a node receives a
+// retry, it first checks whether the change has already been applied.
 func markingRetries() func(kindredv1.KeyValueServiceClient, context.Context, *kindredv1.UpdateRequest, ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
 	calls := 0
 	return func(kv kindredv1.KeyValueServiceClient, ctx context.Context, request *kindredv1.UpdateRequest, opts ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
@@ -291,7 +291,7 @@ func (f *field) within(value *kindredv1.MergedValue) *kindredv1.MergedValue {
 	return value
 }
 
-// getPlain calls the stub's Get, and fails if the key holds a CRDT.
+// getPlain sends a Get RPC. It returns a type mismatch error if the key holds a CRDT.
 func getPlain(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
 	response, err := kv.Get(ctx, r, opts...)
 	if err != nil {
@@ -300,7 +300,7 @@ func getPlain(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindre
 	return response, errorOf(mismatchIfCRDT(response))
 }
 
-// getCRDT calls the stub's Get, and fails if the key holds a plain value.
+// getCRDT sends a Get RPC. It returns a type mismatch error if the key holds a plain value.
 func getCRDT(kv kindredv1.KeyValueServiceClient, ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
 	response, err := kv.Get(ctx, r, opts...)
 	if err != nil {
@@ -328,8 +328,7 @@ func typeMismatch(r *kindredv1.GetResponse, message string) *kindredv1.ItemStatu
 		Message: message,
 		Detail: &kindredv1.ErrorDetail{
 			Reason: kindredv1.ErrorReason_ERROR_REASON_TYPE_MISMATCH,
-			// The response to a write includes the current value only if the write was rejected, so nothing was
-			// applied.
+			// If this was a write, it was not applied: a node returns the current value only when it rejects a write.
 			WriteOutcome: kindredv1.WriteOutcome_WRITE_OUTCOME_NOT_APPLIED,
 			SafeToRetry:  true,
 			Context:      r.GetContext(),

@@ -43,7 +43,7 @@ func (e *endpoint) state() connectivity.State {
 	return state
 }
 
-// endpoints holds the endpoints that were passed to NewClient.
+// endpoints is the set of nodes whose addresses were passed to NewClient.
 type endpoints struct {
 	all    []*endpoint
 	cursor atomic.Uint32
@@ -63,9 +63,9 @@ func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
 
 // next returns the endpoint with the best connection state. Ties are broken in round-robin order.
 //
-// On a retry, last is the endpoint of the previous attempt. The search starts at the endpoint after last, and picks
-// last again only if all other endpoints are down. An endpoint that is down has the lowest priority, because calls to
-// it fail immediately.
+// On a retry, the caller passes the endpoint of the previous attempt. The search starts just after that endpoint, and
+// picks it again only if all others are down. An endpoint that is down has the lowest priority, because calls to it
+// fail immediately.
 func (es *endpoints) next(last *endpoint) *endpoint {
 	var start int
 	if last == nil {

@@ -192,7 +192,7 @@ type ErrorDetail struct {
 	// TopologyEpoch is the cluster map version that the coordinator used, or 0 if not applicable.
 	TopologyEpoch uint64
 	// Context is a causal context that covers the stored versions. It is set for ErrTooManySiblings, ErrConflict,
-	// ErrKeyExists and ErrTypeMismatch. Except after ErrTypeMismatch, a put with this context resolves the conflict.
+	// ErrKeyExists and ErrTypeMismatch. For the first three, a put with this context resolves the conflict.
 	Context CausalContext
 	// Field is the path of the rejected field, such as "key.key".
 	Field string
@@ -249,10 +249,10 @@ type ConflictError struct {
 	// Versions holds the siblings that the update last read. It is empty if the update wrote the key and then failed to
 	// read it back.
 	Versions []Version
-	// Context covers Versions and, if Applied is true, the update's write. A put with this context resolves the
-	// conflict.
+	// Context covers Versions. If Applied is true, it also covers the version that the update wrote. A put with this
+	// context resolves the conflict.
 	Context CausalContext
-	// Applied is true if the update's write succeeded and only merging the siblings failed.
+	// Applied is true if the update wrote its value but then failed to merge the siblings.
 	Applied bool
 
 	cause error
@@ -278,7 +278,7 @@ func (e *ConflictError) Error() string {
 	return b.String()
 }
 
-// Unwrap returns the error that prevented resolving the siblings, or nil if there is no [Resolver].
+// Unwrap returns the reason that the siblings could not be resolved, or nil if there is no [Resolver].
 func (e *ConflictError) Unwrap() error { return e.cause }
 
 // Is reports whether target is [ErrConflict].
@@ -293,7 +293,7 @@ type failure struct {
 	sent bool
 	// connectFailure explains why the connection failed. It is nil if the client connected or the cause is unknown.
 	connectFailure *connectFailure
-	// streamEnded is true if a pipeline's stream ended. The cause may be unrelated to this particular operation.
+	// streamEnded is true if the attempt failed because its pipeline stream ended, possibly for an unrelated reason.
 	streamEnded bool
 	// tokenExpired is true if the stream's access token expired while the stream was open.
 	tokenExpired bool
@@ -325,7 +325,7 @@ func (f failure) outcome() Outcome {
 	case f.detail.GetWriteOutcome() != kindredv1.WriteOutcome_WRITE_OUTCOME_UNSPECIFIED:
 		return Outcome(f.detail.GetWriteOutcome())
 	case f.sent:
-		// This includes UNAVAILABLE, which gRPC itself generates when a connection breaks.
+		// The outcome is unknown even for UNAVAILABLE, because gRPC also returns that code when a connection breaks.
 		return OutcomeUnknown
 	default:
 		return OutcomeNotApplied
@@ -406,7 +406,7 @@ func invalidArgument(op operation, field, message string) *Error {
 	return rejection(op, codes.InvalidArgument, ReasonInvalidRequest, field+": "+message, &ErrorDetail{Field: field})
 }
 
-// rejection builds the error for an operation that the client rejects. The error has the same form as one from a node.
+// rejection builds the error for an operation that the client rejects locally, in the same form as a server error.
 func rejection(op operation, code codes.Code, reason Reason, message string, detail *ErrorDetail) *Error {
 	e := notStarted(op, code, errors.New(message))
 	e.Reason, e.Detail, e.cause = reason, detail, nil

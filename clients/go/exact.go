@@ -17,7 +17,8 @@ func WithExactCount() DataTypeOption {
 	return dataTypeOption(func(f *field) { f.exact = true })
 }
 
-// A writer is the client's copy of the running total that the server keeps for one exact [Counter] handle.
+// A writer is the client-side state of a [Counter] that uses [WithExactCount]. It mirrors the running total that the
+// server keeps for that Counter.
 type writer struct {
 	writerID []byte
 	sequence uint64
@@ -28,7 +29,7 @@ type writer struct {
 	unconfirmed bool
 }
 
-// subtract arranges for the next call to subtract n from the counter. It undoes additions that were applied after their
+// subtract makes the next call subtract n from the counter. It is used to undo additions that were applied after their
 // callers stopped waiting.
 func (r *writer) subtract(n int64) {
 	if n != 0 && fits(r.total, -n) {
@@ -74,8 +75,8 @@ func (c *Counter) addTotal(ctx context.Context, n int64) (*kindredv1.MergedValue
 		if !errors.Is(err, ErrWriterExpired) {
 			return nil, err
 		}
-		// A new writer can't undo the expired writer's unconfirmed additions. If there are any, return the error
-		// instead of retrying.
+		// The server no longer tracks this writer, so its unconfirmed additions can't be undone. If there are any,
+		// return the error instead of retrying with a new writer.
 		unconfirmed := c.writer.unconfirmed
 		c.writer = nil
 		if isNew || unconfirmed {

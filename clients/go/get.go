@@ -14,8 +14,8 @@ import (
 // A GetResult is the state of one key: [*Found], [*Conflict] or [*Absent]. Use a type switch to distinguish them. Scans
 // and watches can also return [*Merged]. Other packages cannot implement this interface.
 type GetResult interface {
-	// CausalContext returns a context that covers all stored versions, including deletions. Pass it to the next write
-	// of the key.
+	// CausalContext returns a context that covers all stored versions, including deletions. Pass it the next time you
+	// write the key.
 	CausalContext() CausalContext
 	// ReadReport returns details about how the read was served.
 	ReadReport() ReadReport
@@ -126,8 +126,8 @@ func (c *Client) getRequest(key Key, opts []ReadOption) *kindredv1.GetRequest {
 	return &kindredv1.GetRequest{Key: key.proto(), Options: c.readOptions(opts)}
 }
 
-// readOptions merges opts over the client's defaults. Callers must not modify the result, which is shared if opts is
-// empty.
+// readOptions applies opts on top of the client's defaults. Callers must not modify the result, which is shared if opts
+// is empty.
 func (c *Client) readOptions(opts []ReadOption) *kindredv1.ReadOptions {
 	if len(opts) == 0 {
 		return c.options.read
@@ -184,7 +184,7 @@ func readReportFromProto(r *kindredv1.ReadReport) ReadReport {
 	}
 }
 
-// unary executes an operation with one of the stub's unary methods.
+// unary executes an operation by calling the given unary RPC method.
 func unary[Request, Response any](
 	ctx context.Context, c *Client, op operation, request *Request,
 	method func(kindredv1.KeyValueServiceClient, context.Context, *Request, ...grpc.CallOption) (*Response, error),
@@ -202,7 +202,8 @@ func unaryWrite[Request, Response any](
 		if unknown = a.unknown; unknown {
 			markRetry(request)
 		}
-		// gRPC fills in the peer as soon as it opens a stream for the call. If the peer is unset, nothing was sent.
+		// gRPC sets the peer address as soon as it opens a stream for the call. If there is no address, nothing was
+		// sent.
 		var to peer.Peer
 		response, err = method(a.endpoint.kv, ctx, request, grpc.Peer(&to))
 		return to.Addr != nil, err
@@ -229,7 +230,8 @@ func (op operation) invalidKey() error {
 	return op.invalid(Value{})
 }
 
-// invalid returns an error for input that protobuf cannot encode, which would otherwise surface as an internal error.
+// invalid returns an error if the input is not valid UTF-8 where protobuf requires it. Without this check, the caller
+// would see an internal error.
 func (op operation) invalid(value Value) error {
 	field := ""
 	if !utf8.ValidString(op.key.bucketName()) {

@@ -98,7 +98,8 @@ const (
 	// Strict counts only acknowledgments from the key's replicas. A quorum read is guaranteed to see a quorum write
 	// only in this mode. It is the default for buckets.
 	Strict = Handoff(kindredv1.Handoff_HANDOFF_STRICT)
-	// Sloppy also counts a fallback node that has durably stored a hint for an unavailable replica.
+	// Sloppy also counts acknowledgments from fallback nodes that have durably stored a hint for an unavailable
+	// replica.
 	Sloppy = Handoff(kindredv1.Handoff_HANDOFF_SLOPPY)
 )
 

@@ -106,8 +106,8 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 	}
 }
 
-// worthWaiting reports whether err may be temporary, such as an error caused by a node restart, a leader change or an
-// overload.
+// worthWaiting reports whether err may be temporary, for example because a node is restarting or overloaded, or the
+// leader is changing.
 func worthWaiting(err error, firstTry bool) bool {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -118,8 +118,8 @@ func worthWaiting(err error, firstTry bool) bool {
 	case e.Detail != nil:
 		return unavailable || e.Code == codes.Aborted || e.Reason.transient()
 	case firstTry:
-		// If the first try can't reach any node, the address or the TLS settings are probably wrong, so waiting won't
-		// help.
+		// If the first attempt can't reach any node, the address or the TLS settings are probably wrong, so waiting
+		// won't help.
 		return unavailable && e.Outcome == OutcomeUnknown
 	default:
 		return unavailable || e.Code == codes.Canceled || e.Code == codes.Internal || e.Code == codes.Unknown
@@ -160,7 +160,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	l.heldSince(sent)
 	held := taken.Applied
 	if held && (taken.Report.Replayed || a.unresolved != nil) {
-		// An earlier attempt may have acquired the lock, so the lease may already have expired. Renew it to check.
+		// If the lock was acquired by an earlier attempt, its lease may have expired since then. Renew it to check.
 		if held, err = l.touch(ctx); err != nil {
 			return nil, nil, err
 		}

@@ -205,7 +205,7 @@ func (p *Pipeline) send(op *pipelined) {
 	op.endpoint = p.client.route(op.op.key, op.endpoint)
 	op.count++
 	for !p.stream(op.endpoint).add(op) {
-		// That stream just ended. The next iteration opens a new one.
+		// The stream ended before the operation could be added. The next iteration opens a new one.
 	}
 }
 
@@ -250,7 +250,7 @@ func (p *Pipeline) failed(op *pipelined, f failure) {
 		return
 	}
 	if op.unknown {
-		// Modify a copy, because the broken stream may still be writing the original.
+		// Modify a copy, because the broken stream may still be sending the original request.
 		op.request = proto.CloneOf(op.request)
 		markRetry(op.request.GetPut())
 		markRetry(op.request.GetDelete())

@@ -35,8 +35,8 @@ type opStream struct {
 	cancel   context.CancelFunc
 	// wake signals the writer that operations were queued.
 	wake chan struct{}
-	// token is the client's access token, read just before the stream was opened. If the token was renewed between
-	// those two steps, the stream is using a newer token than this one.
+	// token is the client's access token, read just before the stream was opened. If the token was renewed right after
+	// it was read, the stream may be using a newer one.
 	token string
 
 	mu     sync.Mutex
@@ -101,7 +101,7 @@ func (s *opStream) run() {
 			if !errors.Is(err, io.EOF) {
 				s.cancel()
 			}
-			// EOF means that the stream has ended. receive gets the actual error.
+			// EOF only means that the stream has ended. The receiving goroutine reports the actual error.
 			<-received
 			return
 		}
@@ -113,8 +113,8 @@ func (s *opStream) run() {
 func (s *opStream) take() []*kindredv1.Operation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Read the clock while holding the lock. Otherwise, now could be earlier than the time an operation was queued, and
-	// the timeout computed for that operation would be too long.
+	// Read the clock while holding the lock. Otherwise, an operation could be queued after the clock was read, and the
+	// timeout computed for it would be too long.
 	now := time.Now()
 	count, bytes := 0, 0
 	for count < len(s.queue) && count < messageOperationsMax {

@@ -7,15 +7,15 @@ import (
 	"slices"
 )
 
-// A Resolver merges siblings into one value, or returns nil to make the key absent. It receives at least two versions,
-// some of which may be deletions.
+// A Resolver merges siblings into one value, or returns nil to treat the key as deleted. It receives at least two
+// versions, some of which may be deletions.
 //
 // A resolver must be commutative, associative and idempotent: its result must not depend on the order of the versions
 // or on which of them were already merged. Otherwise, two clients that resolve the same conflict create a new one.
 type Resolver func(siblings []Version) (*Value, error)
 
 // LastWriter is a [Resolver] that keeps the latest version according to the replicas' clocks, and breaks ties by dot.
-// It discards the other versions. If the latest version is a deletion, the key is absent.
+// It discards the other versions. If the latest version is a deletion, it returns nil.
 func LastWriter(siblings []Version) (*Value, error) {
 	last := slices.MaxFunc(siblings, compareWritten)
 	if last.Deleted {
@@ -39,9 +39,9 @@ func UnionOf[T cmp.Ordered]() Resolver {
 	})
 }
 
-// MergeJSON returns a [Resolver] that decodes the siblings from JSON, calls merge and encodes the result. It skips
-// deletions, and the key is absent if every sibling is a deletion. merge receives the values from oldest to newest. The
-// result has the content type and metadata of the newest value.
+// MergeJSON returns a [Resolver] that decodes the siblings from JSON, calls merge and encodes the result. The resolver
+// skips deletions, and returns nil if every sibling is a deletion. The merge function receives the values from oldest
+// to newest. The result has the content type and metadata of the newest value.
 func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
 	return func(siblings []Version) (*Value, error) {
 		live := slices.DeleteFunc(slices.Clone(siblings), func(v Version) bool { return v.Deleted })

@@ -83,14 +83,14 @@ func (token resumeOption) applyToWatch(s *watchSettings) { s.token = string(toke
 
 func (f readOption) applyToScan(s *scanSettings) { f(s.request.Options) }
 
-// An Entry is a key and its state. State is either [*Merged] or the result that [Client.Get] would return, without a
-// report.
+// An Entry is a key and its state. State is either [*Merged] or the result that [Client.Get] would return, except that
+// its [ReadReport] is empty.
 type Entry struct {
 	Key   string
 	State GetResult
 }
 
-// A ScanProgress is the progress of a scan, including any progress made before it was resumed.
+// A ScanProgress describes how far a scan has advanced. For a resumed scan, it includes the earlier progress.
 type ScanProgress struct {
 	// Fraction is the portion of the bucket that has been scanned, from 0 to 1.
 	Fraction float64
@@ -139,8 +139,8 @@ func (c *Client) Count(ctx context.Context, bucket string, opts ...ScanOption) (
 	return s.progress.Keys, nil
 }
 
-// allKeys returns the range that covers one group, or a bucket's ungrouped keys. A bucket's range excludes grouped keys
-// because results don't include the group name, so the caller couldn't tell which group a key is in.
+// allKeys returns a range that covers either one group or all of a bucket's ungrouped keys. A range never spans groups,
+// because results don't say which group a key belongs to.
 func allKeys(bucket string) *kindredv1.KeyRange {
 	name, group := Key{Bucket: bucket}.place()
 	return &kindredv1.KeyRange{Bucket: name, Group: []byte(group)}
@@ -210,7 +210,7 @@ func (s *Scan[T]) advance(m *kindredv1.ScanResponse) {
 	s.progress = ScanProgress{Fraction: p.GetFraction(), Keys: p.GetRows(), Bytes: p.GetBytes()}
 }
 
-// ResumeToken returns a token that marks how far the loop has read. Pass it to [WithResumeToken] to continue in another
+// ResumeToken returns a token that marks the scan's current position. Pass it to [WithResumeToken] to continue in a new
 // scan, through any node. The server sends one token per batch of keys, so the new scan may repeat some keys. No keys
 // are repeated if this scan stopped at the limit set by [WithLimit].
 func (s *Scan[T]) ResumeToken() string { return tokenText(s.request.GetResumeToken()) }

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// follow reads a resumable stream and passes each message to the take callback, until the callback returns false. The
-// open callback must start a stream that resumes after the last message received. If the stream breaks, follow reopens
-// it on the next endpoint, and gives up if it cannot do so within the client's timeout.
+// follow reads a resumable stream and calls take() for each message until it returns false. The stream is created by
+// open(), which must resume after the last message received. If the stream breaks, follow reopens it on the next
+// endpoint, and gives up if it cannot do so within the client's timeout.
 func follow[Message any](
 	ctx context.Context, c *Client, op operation,
 	open func(context.Context, *endpoint) (grpc.ServerStreamingClient[Message], error), take func(*Message) (more bool),

@@ -114,7 +114,8 @@ type update struct {
 	left int
 	// deadline is the time after which no new read-modify-write cycle may start.
 	deadline time.Time
-	// races counts the cycles that raced with another writer. cycleStart is the start time of the last cycle.
+	// races is the number of times that the update has raced with another writer. cycleStart is when the last
+	// read-modify-write cycle started.
 	races      int
 	cycleStart time.Time
 	// versions and context come from the last read. After a successful write, versions is nil and context is the
@@ -180,8 +181,8 @@ func (u *update) pause(ctx context.Context) bool {
 	return delay < time.Until(u.deadline) && sleep(ctx, delay)
 }
 
-// validate returns an error if the read options hide data or versions, which the update would then overwrite without
-// having seen them.
+// validate rejects read options that omit data or siblings. With such options, the update would overwrite values that
+// it has not seen.
 func (u *update) validate() error {
 	o := new(kindredv1.ReadOptions)
 	for _, opt := range u.readOptions {
@@ -204,10 +205,10 @@ var readAllVersions = readOption(func(o *kindredv1.ReadOptions) {
 	o.OmitData = false
 })
 
-// mergeSiblings merges the siblings that remain after this update's write raced with other writes.
+// mergeSiblings merges the siblings that remain after our write raced with other writes.
 //
-// If another writer has already seen this update's write, this update stops and leaves the merge to that writer. This
-// rule ensures that racing updates don't keep merging forever, and that the last one to finish leaves a single version.
+// If another writer has already seen our write, we stop and leave the merge to that writer. This ensures that racing
+// updates don't keep merging forever, and that the last one to finish leaves a single version.
 func (u *update) mergeSiblings(ctx context.Context, written Change, result *WriteResult) (*UpdateResult, error) {
 	updated := &UpdateResult{Context: result.Context, VersionsHeld: result.VersionsHeld}
 	if written.kind == store {
@@ -215,7 +216,7 @@ func (u *update) mergeSiblings(ctx context.Context, written Change, result *Writ
 	}
 	dot := result.Dot
 	for updated.VersionsHeld > 1 && u.resolver != nil {
-		// Pausing lets one of the racing updates merge on behalf of all of them.
+		// Wait for a random time first, so that one of the racing updates can merge the siblings before the others try.
 		if !u.pause(ctx) {
 			if errors.Is(ctx.Err(), context.Canceled) {
 				return nil, u.conflict(true, ctx.Err())

@@ -105,8 +105,8 @@ func (v Value) invalidUTF8() string {
 type Dot struct {
 	// Replica is the random ID of the replica's store.
 	Replica uint64
-	// Epoch distinguishes separate sequences of Counter values. The replica starts a new epoch whenever it may have
-	// lost track of its earlier writes to this key, so that it never reuses a dot.
+	// Epoch changes whenever the replica may have lost track of its earlier writes to this key. Counter starts over in
+	// each epoch, so the replica never reuses a dot.
 	Epoch uint32
 	// Counter is the write's sequence number for this key, replica and epoch. It starts at 1 and has no gaps.
 	Counter uint64
@@ -162,7 +162,7 @@ func (c VectorClock) Covers(dot Dot) bool {
 type Version struct {
 	// Value is the stored value. It is the zero Value if Deleted is true.
 	Value Value
-	// Deleted is true for a deletion or expired value that is concurrent with the other versions.
+	// Deleted is true if this sibling is a deletion or an expired value.
 	Deleted bool
 	// Dot identifies the write that created this version.
 	Dot Dot
@@ -210,7 +210,7 @@ func NewCausalContext(token []byte) CausalContext {
 	return CausalContext{token: bytes.Clone(token)}
 }
 
-// Bytes returns a copy of the token, at most 4 KiB.
+// Bytes returns a copy of the token, which is at most 4 KiB long.
 func (c CausalContext) Bytes() []byte { return bytes.Clone(c.token) }
 
 // IsZero reports whether c is the empty context.

@@ -81,7 +81,7 @@ type Watch struct {
 	completeUntil time.Time
 }
 
-// Watch returns a watch of the changes that any client makes to a key, range, group or bucket:
+// Watch returns a stream of the changes that any client makes to a key, range, group or bucket:
 //
 //	for event, err := range client.Watch("default", kindred.WithPrefix("order/")).All(ctx) {
 func (c *Client) Watch(bucket string, opts ...WatchOption) *Watch {
@@ -153,8 +153,8 @@ func eventsOf(m *kindredv1.WatchResponse) []WatchEvent {
 	return events
 }
 
-// ResumeToken returns a token that marks how far the loop has read. Pass it to [WithResumeToken] to continue in another
-// watch, through any node. The new watch may repeat the most recent events.
+// ResumeToken returns a token that marks the watch's current position. Pass it to [WithResumeToken] to continue in a
+// new watch, through any node. The new watch may repeat the most recent events.
 func (w *Watch) ResumeToken() string { return tokenText(w.request.GetResumeToken()) }
 
 // CompleteUntil returns the time up to which the watch is complete. The watch has delivered every write that any

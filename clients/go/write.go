@@ -8,8 +8,8 @@ import (
 
 // A WriteResult is the result of a put or delete.
 type WriteResult struct {
-	// Context covers this write and the versions that it superseded. Pass it to the next write of the key, or to
-	// [WithMinContext] to read this write back at any consistency level.
+	// Context covers this write and the versions that it superseded. Pass it the next time you write the key, or pass
+	// it to [WithMinContext] to read this write back at any consistency level.
 	Context CausalContext
 	// Dot identifies the version that this write created.
 	Dot Dot
@@ -139,7 +139,7 @@ func (c *Client) touchRequest(key Key, opts []TouchOption) *kindredv1.TouchReque
 	return request
 }
 
-// writeOptions returns a new message with the client's defaults.
+// writeOptions returns a new WriteOptions message that is initialized with the client's defaults.
 func (c *Client) writeOptions() *kindredv1.WriteOptions {
 	o := new(kindredv1.WriteOptions)
 	for _, opt := range c.options.write {

@@ -171,7 +171,7 @@ func fill(client *kindred.Client, value kindred.Value) error {
 	return p.Close()
 }
 
-// unary runs call from the given number of goroutines and returns the successful calls per second.
+// unary calls a function repeatedly from several goroutines and returns the number of successful calls per second.
 func unary(each time.Duration, callers int, call func(context.Context, string) error) (int, error) {
 	var made, next atomic.Int64
 	var failed atomic.Value
@@ -198,7 +198,7 @@ func unary(each time.Duration, callers int, call func(context.Context, string) e
 	return int(float64(made.Load()) / time.Since(start).Seconds()), nil
 }
 
-// pipelined keeps a pipeline full and returns the successful operations per second.
+// pipelined keeps a pipeline full and returns the number of successful operations per second.
 func pipelined[T any](
 	each time.Duration, client *kindred.Client, queue func(context.Context, *kindred.Pipeline, string) *kindred.Future[T],
 ) (int, error) {
@@ -229,7 +229,7 @@ func pipelined[T any](
 	return rate, p.Close()
 }
 
-// stubs calls the generated clients in round-robin order, as a program without this package would.
+// stubs is the baseline for the benchmark. It calls the generated gRPC clients directly, in round-robin order.
 type stubs struct {
 	all    []kindredv1.KeyValueServiceClient
 	cursor atomic.Uint32

@@ -24,9 +24,7 @@ public final class AsyncCounter {
   /** Sends one request that adds the given amount to the counter. */
   private final LongFunction<CompletableFuture<Long>> call;
 
-  /**
-   * A callback that receives the amount of each addition that was applied despite being canceled.
-   */
+  /** Called with the amount of an addition if it was applied even though the caller canceled it. */
   private final LongConsumer undo;
 
   /**

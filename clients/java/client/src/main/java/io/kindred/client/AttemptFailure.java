@@ -92,7 +92,7 @@ record AttemptFailure(
     return new AttemptFailure(code, message, Optional.empty(), sent, broken, endpoint, cause);
   }
 
-  /** Returns a copy that is reported as a broken connection. */
+  /** Returns a copy of this failure that looks like a broken connection (UNAVAILABLE). */
   AttemptFailure asUnavailable() {
     return new AttemptFailure(
         Status.Code.UNAVAILABLE, message, Optional.empty(), sent, true, endpoint, cause);

@@ -56,7 +56,7 @@ final class BatchOperation<Q, R, T> {
   private final CompletableFuture<Void> result = new CompletableFuture<>();
   private final boolean[] done;
 
-  /** Each item's failure in the current attempt. */
+  /** The failures in the current attempt, indexed by item. */
   private final AttemptFailure[] failures;
 
   private boolean anyDone;
@@ -195,9 +195,7 @@ final class BatchOperation<Q, R, T> {
     return anyDone || Arrays.stream(failures).anyMatch(Objects::nonNull);
   }
 
-  /**
-   * Handles an RPC that failed without returning any items, by retrying or failing the whole batch.
-   */
+  /** Retries or fails the whole batch after an RPC has failed without returning any items. */
   private Optional<Duration> failAll(AttemptFailure failure) {
     open().forEach(i -> items.get(i).failed(failure));
     Optional<Duration> wait = whole.failed(failure);

@@ -13,7 +13,7 @@ import java.util.function.Supplier;
 /** Attaches a bearer token to each call. It fetches the token every time, since tokens expire. */
 record BearerToken(Supplier<String> token) implements ClientInterceptor {
 
-  /** A call option that lets a long-lived call remember which token it was opened with. */
+  /** A call option that records which token was sent at the start of a long-lived call. */
   static final CallOptions.Key<Sent> SENT = CallOptions.Key.create("kindred-sent-token");
 
   private static final Metadata.Key<String> AUTHORIZATION =
@@ -36,7 +36,7 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
     };
   }
 
-  /** The token that a call was opened with. */
+  /** Tracks the token that was sent at the start of a call. */
   static final class Sent {
     private volatile BooleanSupplier renewed = () -> false;
 
@@ -45,8 +45,8 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
       try {
         return renewed.getAsBoolean();
       } catch (RuntimeException e) {
-        // The token supplier threw an exception. The next RPC invokes the supplier again, and fails
-        // if the supplier still throws.
+        // Treat the token as changed. The next RPC invokes the supplier again, and fails if the
+        // supplier still throws.
         return true;
       }
     }

@@ -10,7 +10,7 @@ public final class ConditionalWrites {
   }
 
   /**
-   * Requests the key's current state in the result if the condition is false.
+   * Includes the key's current state in the result if the condition is false.
    *
    * @return a copy of this object with the new setting
    */
@@ -21,7 +21,7 @@ public final class ConditionalWrites {
   /**
    * Sets the expiration of the value that a put stores.
    *
-   * @param time a TTL, an absolute time, or the expiration of the replaced value
+   * @param time a TTL, an absolute time, or {@link Expiry#keep()} to keep the current expiration
    * @return a copy of this object with the new setting
    */
   public ConditionalWrites expiring(Expiry time) {

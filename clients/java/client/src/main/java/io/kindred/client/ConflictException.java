@@ -63,7 +63,7 @@ public final class ConflictException extends KindredException {
   }
 
   /**
-   * Returns a context that covers the versions. A put with this context resolves them.
+   * Returns a context that covers the siblings. A put with this context resolves the conflict.
    *
    * @return the most recently seen context
    */

@@ -20,7 +20,7 @@ public record DataTypeOptions(
     Optional<ReadOptions> read,
     Optional<WriteOptions> write) {
 
-  /** Selects the key's top-level value and uses the bucket's and the client's defaults. */
+  /** The default options, which select the key's top-level value and override no settings. */
   public static final DataTypeOptions DEFAULT =
       new DataTypeOptions(List.of(), Optional.empty(), Optional.empty(), Optional.empty());
 

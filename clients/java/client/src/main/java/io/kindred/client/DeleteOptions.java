@@ -10,7 +10,7 @@ import java.util.Optional;
  */
 public record DeleteOptions(Optional<Causality> causality, Optional<WriteOptions> write) {
 
-  /** Uses the bucket's and the client's defaults. */
+  /** The default options, which don't override any client or bucket settings. */
   public static final DeleteOptions DEFAULT = new DeleteOptions(Optional.empty(), Optional.empty());
 
   /**

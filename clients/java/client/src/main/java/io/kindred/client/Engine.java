@@ -103,7 +103,7 @@ final class Engine {
   /**
    * Executes a write.
    *
-   * @param asRetry builds the request for a retry after an attempt that may have been applied
+   * @param asRetry builds the request to resend if an earlier attempt may have been applied
    */
   <Q, R, T> CompletableFuture<T> write(
       MethodDescriptor<Q, R> method,
@@ -200,7 +200,8 @@ final class Engine {
 
   void close() {
     pool.close();
-    // Let scheduled retries run, so that their operations fail instead of hanging.
+    // Don't cancel scheduled retries. They must run in order to fail their operations, which would
+    // otherwise hang.
     timer.shutdown();
     ownedExecutor.ifPresent(ExecutorService::shutdown);
   }

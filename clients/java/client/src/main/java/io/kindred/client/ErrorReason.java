@@ -23,7 +23,7 @@ public enum ErrorReason {
   TOO_MANY_SIBLINGS,
   /** The request ID was already used for a different write. */
   REQUEST_ID_REUSED,
-  /** The argument that {@link ErrorDetail#field()} names exceeds its limit. */
+  /** An argument exceeds its size limit. {@link ErrorDetail#field()} identifies the argument. */
   TOO_LARGE,
   /** The node is overloaded. */
   NODE_OVERLOADED,
@@ -31,7 +31,7 @@ public enum ErrorReason {
   DISK_FULL,
   /** The key has a value, and the write required it to be absent. */
   KEY_EXISTS,
-  /** The argument that {@link ErrorDetail#field()} names is invalid. */
+  /** An argument is invalid. {@link ErrorDetail#field()} identifies the argument. */
   INVALID_REQUEST,
   /** The bucket does not exist. */
   BUCKET_UNKNOWN,
@@ -51,7 +51,10 @@ public enum ErrorReason {
   CONTENTION,
   /** The retry came too late to determine whether the first attempt was applied. */
   REQUEST_FORGOTTEN,
-  /** The server has discarded the state that an exact counter kept for this client. */
+  /**
+   * The server no longer tracks this client's additions to a counter that was obtained from {@link
+   * DataTypes#exactCounter()}.
+   */
   WRITER_EXPIRED,
   /** The resume token is corrupt or belongs to another range or cluster. Restart without it. */
   RESUME_INVALID,

@@ -7,6 +7,6 @@ public enum Handoff {
    * mode.
    */
   STRICT,
-  /** A hint that a fallback node has stored durably also counts (Dynamo's sloppy quorum). */
+  /** Fallback nodes also count once they have durably stored a hint (Dynamo's sloppy quorum). */
   SLOPPY
 }

@@ -75,7 +75,7 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
-   * Returns a future that signals when to stop the work that requires the lock.
+   * Returns a future that tells the holder when to stop using the protected resource.
    *
    * @return a future that completes when the lock is lost or closed
    */

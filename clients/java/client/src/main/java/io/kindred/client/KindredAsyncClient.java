@@ -251,7 +251,7 @@ public final class KindredAsyncClient implements AutoCloseable {
    * Reads multiple keys.
    *
    * @param keys at most 1,000 keys
-   * @param options the read options; a minimum context is not allowed because it belongs to one key
+   * @param options the read options; a minimum context is not allowed because contexts are per key
    * @return one item per key, in request order
    */
   public CompletableFuture<List<BatchItem<GetResult>>> batchGet(
@@ -264,7 +264,7 @@ public final class KindredAsyncClient implements AutoCloseable {
    * Reads multiple keys and reports each result as it arrives.
    *
    * @param keys at most 1,000 keys
-   * @param options the read options; a minimum context is not allowed because it belongs to one key
+   * @param options the read options; a minimum context is not allowed because contexts are per key
    * @param onItem called once per key, in any order, by one thread at a time
    * @return a future that completes after the last item, or fails if the whole batch is rejected
    */

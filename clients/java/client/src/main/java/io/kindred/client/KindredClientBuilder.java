@@ -220,7 +220,7 @@ public final class KindredClientBuilder {
     return this;
   }
 
-  /** Overrides how channels are created, for tests. */
+  /** Lets tests override how channels are created. */
   KindredClientBuilder channels(Function<String, ManagedChannelBuilder<?>> factory) {
     channels = factory;
     return this;
@@ -276,7 +276,7 @@ public final class KindredClientBuilder {
     return channel.build();
   }
 
-  /** Shortens the default connect timeout of 20 s, which exceeds the operation timeout. */
+  /** Shortens the connect timeout, because the 20 s default exceeds the operation timeout. */
   private static ManagedChannelBuilder<?> connectingSoon(ManagedChannelBuilder<?> channel) {
     return channel instanceof NettyChannelBuilder netty
         ? netty.withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, CONNECT_MILLIS_MAX)

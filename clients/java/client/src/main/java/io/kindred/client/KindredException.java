@@ -4,7 +4,7 @@ import io.grpc.Status;
 import java.util.Optional;
 
 /**
- * Thrown when an operation fails. It reports the class of failure ({@link #code()}), the specific
+ * Thrown when an operation fails. It reports the gRPC status code ({@link #code()}), the specific
  * cause ({@link #reason()}) and the write outcome ({@link #outcome()}). The outcome is unknown
  * whenever the client can't be certain.
  *
@@ -41,7 +41,7 @@ public class KindredException extends RuntimeException {
   }
 
   /**
-   * Returns the class of failure.
+   * Returns the general category of the failure.
    *
    * @return the gRPC code
    */

@@ -163,8 +163,8 @@ public final class KindredLock {
         hold(lock);
         return;
       }
-      // An earlier attempt may have acquired the lock, so the lease may already have expired. Renew
-      // it to find out.
+      // If the lock was acquired by an earlier attempt, its lease may have expired since then.
+      // Renew it to check.
       lock.touch(ttl)
           .whenComplete(
               (held, error) -> {
@@ -207,15 +207,15 @@ public final class KindredLock {
     }
 
     /**
-     * Returns true if the failure may be temporary, as during a node restart, a leader change or an
-     * overload.
+     * Returns true if the failure may be temporary, for example because a node is restarting or
+     * overloaded, or the leader is changing.
      */
     private boolean isWorthWaiting(KindredException error) {
       if (context.isCancelled()) {
         return false;
       }
       boolean fromNode = error.detail().isPresent();
-      // If the first try reaches no node, the address or the TLS settings are probably wrong.
+      // If the first attempt can't reach any node, the address or TLS settings are probably wrong.
       if (tries == 1 && !fromNode && error.outcome() == WriteOutcome.NOT_APPLIED) {
         return false;
       }
@@ -233,7 +233,7 @@ public final class KindredLock {
       retryOrFail(heldByOther(taken));
     }
 
-    /** Schedules the next attempt, or fails if the wait is over. */
+    /** Schedules the next attempt, or fails if the maximum wait time has elapsed. */
     private void retryOrFail(KindredException failure) {
       Duration wait = engine.raceBackoff(tries, BACKOFF_FIRST);
       if (maxWait.isPresent()) {

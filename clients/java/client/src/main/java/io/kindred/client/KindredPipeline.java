@@ -193,8 +193,8 @@ public final class KindredPipeline implements AutoCloseable {
   @Override
   public void close() {
     closed = true;
-    // Acquiring every permit waits until no operations are in flight. The wait is bounded, because
-    // every operation has a deadline.
+    // Acquire all permits to wait for the in-flight operations to finish. The wait is bounded,
+    // because every operation has a deadline.
     permits.acquireUninterruptibly(inFlightMax);
     permits.release(inFlightMax);
     sweeper.cancel(false);

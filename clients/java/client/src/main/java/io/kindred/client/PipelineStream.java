@@ -58,7 +58,10 @@ final class PipelineStream {
   private long nextId;
   private volatile AttemptFailure end;
 
-  /** True if the token was rotated. The stream closes once it has no pending operations. */
+  /**
+   * True if the access token has changed since the stream was opened. The stream then closes as
+   * soon as it has no pending operations.
+   */
   private volatile boolean leaving;
 
   PipelineStream(Endpoint endpoint, Executor executor, Owner owner) {
@@ -118,7 +121,8 @@ final class PipelineStream {
     try {
       executor.execute(this::write);
     } catch (RejectedExecutionException closed) {
-      // The client was closed before the pipeline. Run inline so that the operations fail.
+      // The client was closed while the pipeline was still open. Write on this thread so that the
+      // queued operations fail.
       write();
     }
   }
@@ -144,7 +148,7 @@ final class PipelineStream {
       if (next == null || (bytes > 0 && bytes + next.bytes() > GROUP_BYTES_MAX)) {
         break;
       }
-      // The polled operation may differ from the peeked one, because send() removes its operation
+      // poll() may not return the operation that peek() did, because send() removes its operation
       // from the queue if the stream has ended.
       PipelinedOperation<?> operation = queue.poll();
       if (operation == null) {

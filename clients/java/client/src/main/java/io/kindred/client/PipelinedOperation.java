@@ -61,7 +61,7 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     attempts.begin();
   }
 
-  /** Builds this attempt's message with the remaining timeout. */
+  /** Builds the message for this attempt and sets its timeout to the time remaining. */
   synchronized Operation message(long id) {
     Duration remaining = attempts.remaining();
     if (attempts.maybeApplied()) {
@@ -86,14 +86,17 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     complete(value);
   }
 
-  /** Records a failed attempt and returns the retry delay, or fails the operation. */
+  /**
+   * Records a failed attempt and returns the retry delay. If the operation can't be retried, fails
+   * it and returns empty.
+   */
   Optional<Duration> failed(AttemptFailure failure) {
     return failed(failure, failure);
   }
 
   /**
-   * Records that the operation's stream ended and returns the retry delay. A different operation
-   * may have caused the stream's error, so the error is retried like a broken connection.
+   * Records that the operation's stream ended and returns the retry delay. Another operation may
+   * have caused the error, so this one is retried as if the connection had broken.
    */
   Optional<Duration> streamEnded(AttemptFailure end) {
     return failed(end.ofStream(), end.asUnavailable());
