@@ -75,7 +75,7 @@ export class EpochClosing {
   }
 
   /**
-   * Resets the record of the epochs from which this node has received every write. Call this after a cluster map change, which may
+   * Discards the history that tracks which epochs this node has received in full. Call this after a cluster map change, which may
    * add keys with unknown history, and after corruption, which may lose writes.
    */
   resetHistory(): void {

@@ -210,7 +210,7 @@ export class Replica {
       }
       const { record, dot, context } = decision;
       const replayed = decision.kind === 'replayed';
-      // If an earlier attempt already applied this write, a failure of the disk read below must not report it as unapplied.
+      // If an earlier attempt already applied this write, report the write as `begun` even if the disk read below fails.
       begun = replayed;
       // On a retry, write the record again if the caller wants an fsync, because the first attempt may not have been synced.
       const isWritten = !replayed || options.sync || !this.#isStored(key, held);

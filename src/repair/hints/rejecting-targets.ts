@@ -57,7 +57,8 @@ export class RejectingTargets {
       if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
-      // Keep the entry of a target that was already down, because other replicas may still be rejecting its misplaced hints.
+      // Forget a target when it goes down, but not if it was already down. In that case, the rejections came from the new replicas
+      // that receive its misplaced hints.
       if (!hints.targets().has(target) || (wasUp && !peers.isUp(target))) this.#rejected.delete(target);
     }
   }
