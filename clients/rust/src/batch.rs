@@ -154,8 +154,8 @@ impl fmt::Debug for BatchWrite {
 
 /// A [`Stream`] of batch results, one per item, each with the item's index. Dropping it cancels the unfinished items.
 ///
-/// Items fail independently, and their errors appear as item results. The whole batch fails only if no item was
-/// executed, because the batch was rejected or no node was reachable. In that case, the stream yields only that error.
+/// Items fail independently, and their errors appear as item results. The batch as a whole fails only if it is rejected
+/// or no node is reachable, in which case no item is executed and the stream yields a single error.
 #[must_use = "a batch does nothing until its results are polled"]
 pub struct BatchResults<T> {
     total: usize,

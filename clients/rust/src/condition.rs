@@ -17,13 +17,13 @@ use crate::{
 /// A condition for a write in a linearizable bucket. The server checks the condition and writes the key atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// The key has no value. If several clients put with this condition, only one succeeds.
+    /// The key has no value. If several clients write the key with this condition, only one succeeds.
     Absent,
     /// The key has a value.
     Present,
     /// The key has not been written since it had this revision.
     Revision(u64),
-    /// The value has exactly this data. This condition doesn't detect a value that was changed and then changed back.
+    /// The value's data equals these bytes. A value that was changed and then changed back still matches.
     Data(Bytes),
 }
 
@@ -116,7 +116,7 @@ impl<R: Compare> OnlyIf<R> {
         self
     }
 
-    /// Lowers the timeout to at most `limit`.
+    /// Caps the timeout at `limit`.
     pub(crate) fn within(mut self, limit: Duration) -> Self {
         self.limit = self.limit.min(limit);
         self

@@ -55,7 +55,7 @@ struct Waiter<'a> {
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.receiver.close();
-        // The result arrived, but the caller never received it.
+        // Handle a result that arrived before the future was dropped but that the caller never saw.
         if let Ok(reply) = self.receiver.try_recv()
             && is_counted(&reply)
         {
@@ -92,8 +92,8 @@ impl Counter {
     /// `conflict_policy: linearizable`.
     ///
     /// If [`add`](Self::add) returns an error that has an [`outcome`](Error::outcome), the next successful addition
-    /// ensures that the failed one is not counted. This guarantee doesn't hold after `WriterExpired`: earlier additions
-    /// with the outcome `Unknown` may then stay in the count.
+    /// undoes the failed one if it was applied. After a `WriterExpired` error, however, earlier additions with the
+    /// outcome `Unknown` may remain in the count.
     ///
     /// An error with no outcome means that the addition succeeded but the new value could not be read.
     pub fn exact(self) -> Self {

@@ -1,4 +1,4 @@
-//! CRDT sets, flags, registers, maximums and minimums.
+//! CRDT sets, flags and registers, including max and min registers.
 
 use std::collections::BTreeSet;
 

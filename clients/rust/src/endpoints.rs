@@ -94,7 +94,8 @@ impl Endpoints {
         while tasks.try_join_next().is_some() {}
     }
 
-    /// Connects to the addresses, and waits up to `within` for each attempt to succeed or fail.
+    /// Connects to the addresses and waits until every attempt has succeeded or failed, or until the `within` timeout
+    /// expires.
     pub(crate) async fn connect_to(&self, addresses: impl Iterator<Item = &str>, within: Duration) {
         let wanted: Vec<_> = addresses.filter_map(|address| self.at(address)).collect();
         let attempted =

@@ -19,7 +19,7 @@ pub enum Outcome {
 
 /// The error of an operation that failed after all permitted retries.
 ///
-/// The [`code`](Self::code) is the class of the failure, the [`reason`](Self::reason) is the specific cause, and the
+/// The [`code`](Self::code) is the general category, the [`reason`](Self::reason) is the specific cause, and the
 /// [`outcome`](Self::outcome) indicates whether a write may have been applied. If any attempt may have been applied,
 /// the outcome is [`Outcome::Unknown`], regardless of how the last attempt failed.
 ///
@@ -64,7 +64,8 @@ pub struct UnresolvedConflict {
     pub versions: Vec<Version>,
     /// The context that covers the versions. A put with this context resolves the conflict.
     pub context: Context,
-    /// True if the update's write was applied. It is then one of the versions, or was merged into one of them.
+    /// True if the update's write was applied. In that case, the written value is one of `versions` or has been merged
+    /// into one of them.
     pub applied: bool,
 }
 
@@ -81,7 +82,7 @@ impl Kind {
 }
 
 impl Error {
-    /// Returns the gRPC status code, which is the class of the failure.
+    /// Returns the gRPC status code, which gives the general category of the failure.
     #[must_use]
     pub fn code(&self) -> Code {
         self.0.code

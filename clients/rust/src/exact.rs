@@ -41,8 +41,9 @@ pub(crate) async fn add(
     }
     let mut is_new = false;
     loop {
-        // The counter stores one row per writer. Start a new row if this row's 64-bit total would overflow. But if a
-        // failed call may have changed this row, correct its total first, because a new row can't undo that change.
+        // The counter stores each writer's running total in a row. Start a new row if this total would overflow 64
+        // bits. If a failed call may have changed the row, correct the row first, because a new row can't undo that
+        // change.
         let usable = |row: &Row| row.uncertain || row.total.checked_add(amount).is_some();
         let row = match known.take().filter(usable) {
             Some(row) => row,
@@ -58,8 +59,8 @@ pub(crate) async fn add(
         if error.reason() != ErrorReason::WriterExpired {
             return Err(error);
         }
-        // If a failed addition may have been counted in the expired row, a new row can't undo it. In that case, return
-        // the error instead of retrying.
+        // The server has discarded this writer's row. If the row may have included a failed addition, that addition
+        // can't be undone, so return the error instead of retrying.
         let is_final = is_new || row.uncertain;
         *known = None;
         if is_final {

@@ -1,4 +1,4 @@
-//! A field of a CRDT key, and the code that all data types share.
+//! Code that all CRDTs share for reading and changing one field of a key.
 
 use std::future::Future;
 use std::time::Duration;

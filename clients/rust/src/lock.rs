@@ -115,7 +115,7 @@ impl Acquire {
             put = put.request_id(id);
         }
         let sent = Instant::now();
-        // Time out the put after one TTL. If the response took any longer, the lock might already have expired.
+        // Limit the put's timeout to one TTL. If the response took any longer, the lock might already have expired.
         let put = put
             .only_if(Condition::Absent)
             .return_current()
@@ -147,7 +147,7 @@ impl Acquire {
         }
     }
 
-    /// Builds the lock after a successful put. Returns `None` if an earlier attempt acquired the lock, but that
+    /// Creates the `Lock` after a successful put. Returns `None` if an earlier attempt acquired the lock, but that
     /// attempt's lease has since expired.
     async fn taken(
         &self,
@@ -182,7 +182,7 @@ enum Attempt {
 
 /// Returns true if the error may be temporary, such as one caused by a node restart, a leader change or an overload.
 fn is_worth_waiting(error: &Error, is_first_try: bool) -> bool {
-    // If the first try reaches no node, the address or the TLS settings are probably wrong.
+    // If the first attempt can't reach any node, the address or the TLS settings are probably wrong.
     if is_first_try && error.detail().is_none() && error.outcome() == Some(Outcome::NotApplied) {
         return false;
     }

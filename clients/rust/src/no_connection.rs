@@ -11,7 +11,8 @@ pub(crate) struct NoConnection<'a> {
 }
 
 impl<'a> NoConnection<'a> {
-    /// `cause` is the error of the last connection attempt, or `None` if no attempt has finished.
+    /// Describes why `address` is not connected. `cause` is the error from the last connection attempt, or `None` if no
+    /// attempt has finished.
     pub(crate) fn new(address: &'a str, cause: Option<&str>) -> Self {
         let cause = cause.unwrap_or("still connecting");
         let misconfiguration = misconfiguration(cause);

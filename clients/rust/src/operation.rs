@@ -9,7 +9,8 @@ use crate::{
     RequestId, Strength, TouchResult, Value, WriteOptions,
 };
 
-/// The future of an operation. Dropping it cancels the operation, but a write that was sent may still be applied.
+/// The future that an operation returns. Dropping it cancels the operation, but a write that was already sent may still
+/// be applied.
 pub type OperationFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
 /// A type that runs operations: a [`Client`], a [`Session`](crate::Session) or a [`Pipeline`].
@@ -34,7 +35,7 @@ pub struct Batched(());
 pub enum Expiry {
     /// The value expires this long after the write, measured by the coordinator's clock.
     After(Duration),
-    /// The value expires at this time. A time in the past makes the key absent immediately.
+    /// The value expires at this time, or immediately if the time is in the past.
     At(SystemTime),
     /// The value never expires.
     Never,
@@ -162,7 +163,7 @@ impl<T> Put<T> {
         self
     }
 
-    /// Expires the value at this time. A time in the past makes the key absent immediately.
+    /// Expires the value at this time, or immediately if the time is in the past.
     pub fn expire_at(mut self, time: SystemTime) -> Self {
         self.request.expiry = Some(put_request::Expiry::ExpireTime(time.into()));
         self
@@ -320,7 +321,8 @@ impl<T: Stateless> Touch<T> {
     }
 }
 
-/// Converts a duration to its wire format. An out-of-range duration becomes the maximum, which the server rejects.
+/// Converts a duration to its wire format. An out-of-range duration is clamped to the maximum value, which the server
+/// rejects.
 pub(crate) fn wire_duration(duration: Duration) -> prost_types::Duration {
     duration.try_into().unwrap_or(prost_types::Duration {
         seconds: i64::MAX,

@@ -29,8 +29,8 @@ const GROUP_BYTES_MAX: usize = 1024 * 1024;
 /// The server's message size limit. A larger message would end the stream and fail all its operations.
 const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Keeps many operations in flight on one stream per endpoint, for several times the throughput of individual calls.
-/// Operations that queue up while one message is being sent go together in the next.
+/// Keeps many operations in flight on one stream per endpoint, which is several times faster than individual calls.
+/// Operations that queue up while one message is being sent are combined into the next message.
 ///
 /// Operations complete in any order, even on the same key. To order two operations, await the first before you start
 /// the second. Each operation is retried as if it had been sent individually. The number in flight is limited, and
@@ -75,8 +75,8 @@ struct Inner {
 struct OpenStream {
     /// The queue of operations to send.
     entries: mpsc::UnboundedSender<Entry>,
-    /// The client's access token, read just before the stream was opened. If the token was renewed between those two
-    /// steps, the stream is using a newer token than this one.
+    /// The client's access token, read just before the stream was opened. The stream may be using a newer token if the
+    /// token was renewed right after this read.
     token: Token,
 }
 

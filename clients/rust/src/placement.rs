@@ -192,8 +192,8 @@ impl Router {
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
             table.fetch(client, &key.bucket);
-            // Don't let an unresponsive node use up the operation's time. Without the table, the request just takes an
-            // extra hop.
+            // Limit the wait, so that an unresponsive node can't use up the operation's timeout. Without the table, the
+            // request just takes an extra hop.
             let remaining = budget.deadline.saturating_duration_since(Instant::now());
             let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.fetched_at.lock()).await;
         }

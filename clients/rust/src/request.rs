@@ -33,7 +33,7 @@ pub trait Request: Clone + Send + Sync + 'static {
     /// Returns the write's request ID, assigning one if necessary. Returns `None` for a read.
     fn identify(&mut self) -> Option<RequestId>;
 
-    /// Marks a write as a retry of an attempt that may have been applied. Without the mark, a node that has forgotten
+    /// Marks a write as a retry of an attempt that may have been applied. Without this flag, a node that has forgotten
     /// the request ID would treat the write as new.
     fn mark_retry(&mut self);
 

@@ -10,7 +10,7 @@ use crate::{Context, Dot, Stamp, Value, Version};
 pub enum GetResult {
     /// The key has exactly one version.
     Found(Found),
-    /// The key has concurrent versions (siblings). Merge them, and put the result with the context.
+    /// The key has concurrent versions (siblings). Merge them, and write the result back using the returned context.
     Conflict(Conflict),
     /// The key was never written, was deleted, or has expired.
     Absent(Absent),

@@ -61,7 +61,7 @@ impl Reader {
         }
     }
 
-    /// Returns true if the consumer most recently resumed polling after `time`.
+    /// Returns true if the consumer was busy with an item and didn't resume polling until after `time`.
     fn missed(&self, time: Instant) -> bool {
         *self
             .returned_at
@@ -72,7 +72,7 @@ impl Reader {
 }
 
 impl<M: Send + 'static, T> Items<M, T> {
-    /// `split` extracts the items from a message.
+    /// Creates the item stream for `request`. `split` extracts the items from each message.
     pub(crate) fn of<R>(client: Client, request: R, split: fn(&mut M) -> Vec<T>) -> Self
     where
         R: Resumable<Message = M>,

@@ -46,7 +46,7 @@ pub struct ScanProgress {
     pub fraction: f64,
     /// The number of keys found.
     pub keys: u64,
-    /// The size of those keys in bytes, including their values if the scan returns values.
+    /// The total size of the keys found, in bytes. It includes their values if the scan returns values.
     pub bytes: u64,
 }
 
@@ -60,7 +60,7 @@ pub struct Scan {
 
 impl Client {
     /// Lists the keys of a bucket, a group or a range, returning each key once. Keys in a group come in byte order, and
-    /// other keys come in no useful order. A scan is not a snapshot, so it may or may not include concurrent writes. A
+    /// other keys are unordered. A scan is not a snapshot, so it may or may not include concurrent writes. A
     /// scan of a bucket excludes the keys in its groups.
     ///
     /// If a node fails, the scan resumes on another node. It fails if it can't resume within
@@ -212,9 +212,9 @@ impl<T> ScanResults<T> {
 
     /// Returns a token for [`Scan::resume`] that works on any node.
     ///
-    /// The token does not cover the result returned by the latest call to `next`. The resumed scan may also repeat
-    /// earlier keys, because the server sends one token per batch of keys. No keys are repeated if this scan reached
-    /// its limit and `next` returned `None`.
+    /// The resumed scan repeats the result of the latest call to `next`. It may also repeat earlier keys, because the
+    /// server sends one token per batch of keys. No keys are repeated if this scan reached its limit and `next`
+    /// returned `None`.
     #[must_use]
     pub fn resume_token(&self) -> &Bytes {
         let used = self.items.used.as_ref();

@@ -19,7 +19,7 @@ const KEYS_MAX: usize = 10_000;
 ///
 /// The session remembers the context of the last response for each key, so its operations don't take a context.
 /// Operations on the same key run one at a time. The first write to a key that the session has not read is a blind
-/// write. Beyond 10,000 keys, the session evicts the least recently used keys and treats them as unseen.
+/// write. The session remembers the 10,000 most recently used keys, and treats an evicted key as if it were new.
 ///
 /// Cloning is cheap. Clones share one session.
 ///

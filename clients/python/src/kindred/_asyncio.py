@@ -25,7 +25,7 @@ from kindred.v1.watch_pb2_grpc import WatchServiceStub
 
 
 class Connections:
-    """One channel per endpoint, opened lazily because a client can be created before the loop starts."""
+    """One channel per endpoint, opened lazily because the event loop may not be running yet."""
 
     def __init__(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
         self._endpoints = endpoints
@@ -75,7 +75,7 @@ class Connections:
             reply = await self._execute(step)
 
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
-        """Makes the calls of a batch and yields the completed items after each call."""
+        """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
         while batch.pending:
             items, failure = await self._call_batch(batch)
             failed, delay = batch.ended(failure)
@@ -86,7 +86,7 @@ class Connections:
                 await asyncio.sleep(delay)
 
     async def _call_batch(self, batch: Batch[R]) -> tuple[list[BatchItem[R]], Failure | None]:
-        """Makes one call of a batch. Returns the completed items and the call's failure, if any."""
+        """Sends the pending items in one RPC. Returns the completed items and the RPC's failure, if any."""
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()

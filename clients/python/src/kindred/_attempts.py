@@ -48,7 +48,7 @@ class Attempts:
         return delay if now + delay + _ATTEMPT_MIN_S < self.deadline else None
 
     def error(self) -> KindredError:
-        """Returns the error for the caller. Requires a failed attempt or a closed client."""
+        """Returns the error to raise. Call this only after an attempt fails or the client is closed."""
         assert self._error is not None
         failure, endpoint = self._error
         if failure.closed:

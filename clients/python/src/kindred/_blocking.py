@@ -122,7 +122,7 @@ class Connections:
             reply = self._execute(step, cancellation)
 
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
-        """Makes the calls of a batch and yields the completed items after each call."""
+        """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
         while batch.pending:
             items, failure = self._call_batch(batch, cancellation)
             failed, delay = batch.ended(failure)
@@ -135,7 +135,7 @@ class Connections:
     def _call_batch(
         self, batch: Batch[R], cancellation: Cancellation | None
     ) -> tuple[list[BatchItem[R]], Failure | None]:
-        """Makes one call of a batch. Returns the completed items and the call's failure, if any."""
+        """Sends the pending items in one RPC. Returns the completed items and the RPC's failure, if any."""
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()

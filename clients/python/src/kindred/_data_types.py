@@ -83,7 +83,7 @@ class Field:
         return self._exact
 
     def give_up(self, amount: int) -> None:
-        """Undoes an addition that was applied despite being canceled. The next call subtracts it."""
+        """Records that a canceled addition was applied anyway, so that the next call subtracts it."""
         self._given_up += amount
 
     def add(self, amount: int) -> Steps[int]:
@@ -206,7 +206,7 @@ class Sum(Generic[F]):
         self.sent = False
 
     def take(self, amount: int) -> bool:
-        """Adds to the sum. Returns False if the sum was already sent or would overflow."""
+        """Adds `amount` to the total. Returns False if the total was already sent or would overflow."""
         together = self.amount + amount
         if self.sent or not _fits(together):
             return False
@@ -214,7 +214,7 @@ class Sum(Generic[F]):
         return True
 
     def take_back(self, amount: int) -> bool:
-        """Undoes `take`. Returns False if the sum was already sent or would overflow."""
+        """Subtracts `amount`. Returns False if the total was already sent or would overflow."""
         without = self.amount - amount
         if self.sent or not _fits(without):
             return False
@@ -222,7 +222,7 @@ class Sum(Generic[F]):
         return True
 
     def send(self) -> int:
-        """Freezes the sum and returns its amount."""
+        """Marks the total as sent, which prevents further changes, and returns it."""
         self.sent = True
         return self.amount
 

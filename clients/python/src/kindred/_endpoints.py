@@ -20,7 +20,7 @@ class Reachability(enum.Enum):
 class Endpoints:
     """A client's endpoints, by index. Discovered endpoints come after the configured ones.
 
-    The class is thread-safe without a lock, because every change is a single store or append.
+    The class is thread-safe without a lock, because every change is a single assignment or append.
     """
 
     def __init__(self, addresses: Iterable[str]) -> None:

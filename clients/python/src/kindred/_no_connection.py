@@ -58,7 +58,7 @@ class NoConnection:
 
 
 def no_connection(details: str) -> NoConnection | None:
-    """Parses the details of an UNAVAILABLE error. Returns None if the client did have a connection."""
+    """Parses the details of an UNAVAILABLE error. Returns None unless the client failed to connect."""
     if _NEVER_SENT.search(details) is None:
         return None
     for words, text in _MISCONFIGURATIONS:

@@ -83,7 +83,7 @@ class Stream(Generic[S]):
         self.is_outdated: Callable[[], bool] = lambda: False
         """Returns True if the client's access token has changed since the stream was opened."""
         self.cancel: Callable[[], object] = lambda: None
-        """Cancels the stream. Does nothing until the stream is opened."""
+        """Cancels the stream. This is a no-op if the stream hasn't been opened yet."""
         self.waiting: deque[Pipelined[S]] = deque()
         self.in_flight: dict[int, Pipelined[S]] = {}
 
@@ -213,7 +213,7 @@ class PipelineCore(Generic[S]):
         return completed
 
     def tick(self) -> tuple[list[Completion[S]], list[tuple[Stream[S], bool]]]:
-        """Fails operations that have timed out, and assigns any retries that are due to streams."""
+        """Fails operations that have timed out, and requeues operations whose retry delay has elapsed."""
         now = self._operations.clock()
         completed: list[Completion[S]] = []
         for stream in [*self._streams.values(), *self._retiring]:

@@ -1,4 +1,4 @@
-"""Steps, which describe I/O. An operation is a generator that yields steps for a client to execute.
+"""The I/O steps of an operation. An operation is a generator that yields steps for a client to execute.
 
 The blocking and asyncio clients run the same operations and differ only in how they execute a step.
 """
@@ -34,7 +34,7 @@ class Sleep:
 
 @dataclass(frozen=True, slots=True)
 class Apply:
-    """Calls a user's function, which can be async in `AsyncClient`. The generator receives its result."""
+    """Calls a user callback, which may be async in `AsyncClient`. The generator receives its result."""
 
     function: Callable[..., Any]
     argument: Any

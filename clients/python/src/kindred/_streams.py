@@ -25,9 +25,10 @@ R = TypeVar("R")
 class ResumedStream(ABC, Generic[R]):
     """A sequence of items that can span several streaming calls.
 
-    Call `_start` at the beginning of each loop. Until `_over` is true, send the request from `_begin` to
-    `_endpoint`. Pass each message to `_items`, and then to `_used` after the caller has consumed those
-    items. When the call ends, call `_ended`, which returns the delay before the next call.
+    Call `_start` whenever the caller starts iterating. Until `_over` is true, send the request that
+    `_begin` returns to `_endpoint`. Pass each message to `_items`, and then to `_used` after the caller
+    has consumed those items. When the call ends, call `_ended`, which returns the delay before the next
+    call.
     """
 
     _method: str
@@ -44,14 +45,14 @@ class ResumedStream(ABC, Generic[R]):
 
     @property
     def resume_token(self) -> str:
-        """A token that resumes after the items that the loop has consumed. It works on any node.
+        """A token for resuming after the items that you have consumed. It works on any node.
 
         The last few items may be delivered again, because the server sends one token per message.
         """
         return base64.urlsafe_b64encode(self._request.resume_token).decode().rstrip("=")
 
     def _start(self) -> None:
-        """Resets the retry state, so that a new loop gets the full timeout."""
+        """Resets the retry state, so that each new iterator gets the full timeout."""
         self._attempts = None
         self._tried = []
 

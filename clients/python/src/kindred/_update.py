@@ -44,7 +44,7 @@ DELETE: Final = Verdict.DELETE
 """Deletes the key."""
 
 Change: TypeAlias = Callable[[Value | None], ValueLike | Verdict]
-"""Computes the new value from the current one, which is None if absent. May be called more than once."""
+"""Computes the new value from the current one (None if the key is absent). May be called more than once."""
 
 # The write wasn't applied because another client wrote first, so a retry with a new read may succeed.
 _LOST_RACE = frozenset(

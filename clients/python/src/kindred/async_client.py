@@ -105,7 +105,7 @@ class AsyncClient(BaseClient):
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> PutResult:
-        """Stores a value. With a `context`, the write replaces exactly the versions that it covers.
+        """Stores a value. With a `context`, replaces exactly the versions that the context covers.
 
         Without a context, `blind` determines what happens to the stored versions, and defaults to the
         bucket's setting. The value expires after `ttl` or at `expire_time`. With `keep_expiry`, it

@@ -1,7 +1,7 @@
-"""CRDTs for the blocking client: counters, sets, flags, registers, maximums and minimums.
+"""CRDTs for the blocking client: counters, sets, flags and registers, including max and min registers.
 
-A change is sent as an operation, such as "add 1", rather than as the resulting value. Each change takes one
-call and needs no prior read. Concurrent changes don't create siblings.
+A change is sent as an operation, such as "add 1", rather than as the resulting value. Each change takes
+one call and needs no prior read. Concurrent changes don't create siblings.
 """
 
 from __future__ import annotations

@@ -39,12 +39,12 @@ class Reason(enum.Enum):
     OPERATION_UNKNOWN = 26
     OPERATION_RUNNING = 27
     NOT_READY = 28
-    """Some members can't store this kind of data yet, because they are down or running an earlier release."""
+    """Some nodes are down or running an older release, so the cluster can't store this kind of data yet."""
     RESUME_INVALID = 29
     REQUEST_FORGOTTEN = 30
     """The retry came too late to determine whether the first attempt was applied."""
     WRITER_EXPIRED = 31
-    """The server has discarded the state that an exact counter kept for this client."""
+    """The server has discarded this client's running total for an exact counter."""
 
     @classmethod
     def _missing_(cls, value: object) -> Reason:
@@ -121,7 +121,7 @@ class KindredError(Exception):
         self.attempts = attempts
         """The number of attempts, or 0 if the client rejected the request."""
         self.endpoint = endpoint
-        """The address of the last attempt, or empty if there was none."""
+        """The address that the last attempt was sent to, or empty if no attempt was made."""
         self.request_id = request_id
         """The write's request ID, for use with `write_outcome`. Empty for a read or a whole batch."""
 
@@ -189,7 +189,7 @@ class ConflictError(KindredError):
             safe_to_retry=not applied,
         )
         self.versions = versions
-        """The siblings. Merge them and put the result with `context`."""
+        """The siblings. Merge them, and write the result back using `context`."""
         self.context = context
         self.applied = applied
         """True if the change is stored as one of the siblings. If so, merge `versions` and don't retry."""

@@ -27,7 +27,7 @@ class Consistency(enum.Enum):
     LOCAL_QUORUM = 8
     EACH_QUORUM = 9
     LINEARIZABLE = 10
-    """The level of every operation in a linearizable bucket. Other buckets don't support it."""
+    """The level that all operations in a linearizable bucket use. Other buckets don't support it."""
 
 
 class Durability(enum.Enum):
@@ -59,7 +59,7 @@ class Blind(enum.Enum):
     ADD_SIBLING = 2
     """Keeps the existing versions and adds a sibling."""
     REJECT = 3
-    """Fails with the reason KEY_EXISTS if the coordinating replica holds a value. Don't use it as a lock."""
+    """Fails with KEY_EXISTS if the coordinating replica holds a value. This isn't safe to use for locking."""
 
 
 class Handoff(enum.Enum):
@@ -105,7 +105,7 @@ class DataTypeOptions(TypedDict, total=False):
     A path has up to 8 names of 1 to 255 bytes each.
     """
     ttl: timedelta | None
-    """The TTL of the value if a change creates it. Defaults to the bucket's setting."""
+    """The TTL that the value gets when it is first created. Defaults to the bucket's setting."""
     read: ReadOptions | None
     write: WriteOptions | None
     """The write options. `request_id` is ignored, because each change gets its own ID."""
@@ -137,7 +137,7 @@ class ScanOptions(CountOptions, total=False):
     limit: int | None
     """The maximum number of keys to return."""
     reverse: bool
-    """Returns keys in descending order. Requires a group, because other keys have no useful order."""
+    """Returns keys in descending order. Requires a group, because ungrouped keys are unordered."""
     resume_token: str | None
     """Resumes an earlier scan of the same keys."""
 

@@ -156,7 +156,7 @@ class Pipeline:
         thread.start()
 
     def _groups(self, stream: Stream[Future[Any]]) -> Iterator[kv_pb2.PipelineRequest]:
-        """Yields the requests of a stream. gRPC pulls the next one on its own thread after each write."""
+        """Yields a stream's requests. After sending each one, gRPC asks for the next from its own thread."""
         while True:
             with self._lock:
                 while (group := self._core.next_group(stream)) is None:

@@ -25,7 +25,7 @@ class ScanProgress(NamedTuple):
     keys: int
     """The number of keys found."""
     size: int
-    """The size of those keys in bytes, including their values if the scan yields values."""
+    """The total size of the keys found, in bytes. It includes their values if the scan yields values."""
 
 
 def scan_request(
@@ -54,9 +54,10 @@ class BaseScan(ResumedStream[R]):
     """A scan that yields each key once. Keys in a group are in byte order, and other keys are unordered.
 
     You can pass the keys to `get`, `delete` and other methods with the bucket or group that you scanned.
-    The scan reads more keys only as the loop consumes them.
+    The scan fetches more keys only as you consume them.
 
-    A new loop continues from `resume_token`. If a scan reached its `limit`, resuming it repeats no keys.
+    If you iterate over the scan again, it continues from `resume_token`. If a scan reached its `limit`,
+    resuming it repeats no keys.
     """
 
     _method = "Scan"

@@ -195,7 +195,7 @@ class Found:
 
 
 class Conflict(NamedTuple):
-    """The result of reading a key with siblings. Put the merged value with `context`, or use `update`."""
+    """The result of reading a key with siblings. Write a merged value using `context`, or call `update`."""
 
     versions: tuple[Version, ...]
     """The siblings, sorted by dot. They include concurrent deletions, but at least one has a value."""
@@ -221,7 +221,7 @@ GetResult: TypeAlias = Found | Conflict | Absent
 
 
 class Merged(NamedTuple):
-    """A counter, a set or another CRDT, as a scan or a watch returns it."""
+    """A counter, a set or another CRDT that was returned by a scan or a watch."""
 
     value: types_pb2.MergedValue
     """The protobuf message. For example, a counter's value is ``value.count``."""

@@ -65,7 +65,7 @@ def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
 
 
 class BaseWatch(ResumedStream[WatchEvent]):
-    """A stream of changes that runs until you exit the loop. A new loop continues from `resume_token`."""
+    """An endless stream of changes. If you stop and iterate again, it continues from `resume_token`."""
 
     _method = "Watch"
 

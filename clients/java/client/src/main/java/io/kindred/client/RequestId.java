@@ -65,7 +65,7 @@ public final class RequestId {
   }
 
   /**
-   * Returns the bytes for storage.
+   * Returns the ID as bytes, which you can store.
    *
    * @return a new array of 16 bytes
    */

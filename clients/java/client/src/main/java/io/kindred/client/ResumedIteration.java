@@ -21,7 +21,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
 
   abstract List<T> itemsOf(R message);
 
-  /** Called after the loop has consumed every item of the message. */
+  /** Called after the caller has consumed every item in the message. */
   abstract void used(R message);
 
   /** Returns true if there are no more messages. */
@@ -40,7 +40,7 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     return new Items(opened);
   }
 
-  /** Cancels any in-flight call and ends a loop that is blocked in another thread. */
+  /** Cancels any in-flight call. If another thread is waiting for an item, its iteration ends. */
   @Override
   public final void close() {
     stream.ifPresent(ResumedStream::close);
@@ -58,8 +58,8 @@ abstract class ResumedIteration<R, T> implements Iterable<T>, AutoCloseable {
     @Override
     public boolean hasNext() {
       while (!items.hasNext()) {
-        // Mark a message as consumed only after the loop has taken all its items. If the loop exits
-        // partway through a message, the next loop receives that message again.
+        // Mark a message as consumed only after the caller has taken all its items. If the caller
+        // stops partway through a message, the next iterator receives that message again.
         message.ifPresent(ResumedIteration.this::used);
         // Clear the message before anything can throw, so that it isn't consumed twice.
         message = Optional.empty();

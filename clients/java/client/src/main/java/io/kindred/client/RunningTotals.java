@@ -30,9 +30,9 @@ final class RunningTotals {
   private CompletableFuture<Long> add(long amount, boolean mayRestart) {
     Row known = row;
     boolean fits = known != null && fits(known.total, amount);
-    // The counter stores one row per writer. If this writer's total would overflow 64 bits,
-    // register a new row. But if a failed request may have changed the old row, first resend the
-    // old row's confirmed total, because a new row can't undo that change.
+    // The counter stores each writer's running total in a row. Register a new row if this total
+    // would overflow 64 bits. If a failed request may have changed the old row, first resend its
+    // confirmed total, because a new row can't undo that change.
     if (known == null || !fits && !known.uncertain) {
       return field
           .update(change(RunningTotal.newBuilder()))
@@ -61,10 +61,7 @@ final class RunningTotals {
         .thenCompose(Function.identity());
   }
 
-  /**
-   * Undoes an addition that was applied despite being canceled. The next request subtracts the
-   * amount.
-   */
+  /** Records that a canceled addition was applied anyway, so that the next request subtracts it. */
   void undo(long amount) {
     Row known = row;
     if (fits(known.total, -amount)) {
@@ -84,8 +81,8 @@ final class RunningTotals {
       return CompletableFuture.failedFuture(error);
     }
     row = null;
-    // If a failed addition may have been counted in the expired row, a new row can't undo it.
-    // Report the error in that case instead of retrying.
+    // The server has discarded this writer's row. If the row may have included a failed addition,
+    // that addition can't be undone, so report the error instead of retrying.
     return mayRestart && !uncertain ? add(amount, false) : CompletableFuture.failedFuture(error);
   }
 

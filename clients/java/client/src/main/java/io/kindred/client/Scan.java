@@ -22,10 +22,10 @@ import java.util.function.Function;
  * }
  * }</pre>
  *
- * <p>The scan reads only as fast as the loop consumes keys. If a node fails, the scan resumes on
+ * <p>The scan reads only as fast as you consume its keys. If a node fails, the scan resumes on
  * another node. It throws a {@link KindredException} if it can't resume within the client's
- * timeout. A loop that runs to the end doesn't need {@code close}, and a new loop continues from
- * {@link #resumeToken()}.
+ * timeout. You don't need to close a scan that you have read to the end. If you iterate over the
+ * scan again, it continues from {@link #resumeToken()}.
  *
  * @param <T> {@link Key} or {@link KeyState}
  */
@@ -132,8 +132,8 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
 
   /**
    * Returns a token for resuming the scan on any node. The resumed scan starts after the keys that
-   * the loop has consumed. It may repeat a few of those keys, because the server sends only one
-   * token per batch. If this scan stopped at its limit, the resumed scan repeats no keys.
+   * you have consumed. It may repeat a few of those keys, because the server sends only one token
+   * per batch. If this scan stopped at its limit, the resumed scan repeats no keys.
    *
    * @return a token for {@link #from}
    */

@@ -97,7 +97,7 @@ final class UnaryOperation<Q, R, T> {
     next.start(new ResponseListener(tracer), new Metadata());
     call = next;
     if (result.isDone()) {
-      // The caller canceled between attempts, or before the call field was set.
+      // The caller canceled the operation between attempts, or before the call was stored.
       cancelCall();
       return;
     }

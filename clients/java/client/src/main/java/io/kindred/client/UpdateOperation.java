@@ -317,7 +317,7 @@ final class UpdateOperation {
                 fail(cause(error));
               }
             } catch (RuntimeException | Error thrown) {
-              // Thrown by the resolver or the caller's function.
+              // This exception came from the resolver or the caller's function.
               fail(thrown);
             }
           });

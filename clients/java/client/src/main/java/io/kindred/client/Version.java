@@ -10,8 +10,8 @@ import java.util.Optional;
  * @param value the stored value, or empty if the key was deleted or the value has expired
  * @param dot the dot of the write that created this version
  * @param clock the writes that the writer had seen, excluding this one
- * @param writtenAt the coordinating replica's hybrid clock time, in microsecond precision; used for
- *     display and last-write-wins, but never to order causally related versions
+ * @param writtenAt the coordinating replica's hybrid clock time, with microsecond precision; used
+ *     for display and last-write-wins, but never to order causally related versions
  * @param expireTime when the version expires, or empty if it never does
  */
 public record Version(

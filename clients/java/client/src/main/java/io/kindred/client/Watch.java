@@ -24,7 +24,8 @@ import java.util.Optional;
  * }</pre>
  *
  * <p>If a node fails, the watch resumes on another node. It throws a {@link KindredException} if it
- * can't resume within the client's timeout. A new loop continues from {@link #resumeToken()}.
+ * can't resume within the client's timeout. If you iterate over the watch again, it continues from
+ * {@link #resumeToken()}.
  */
 public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
 
@@ -69,7 +70,7 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
 
   /**
    * Returns a token for resuming the watch on any node. The resumed watch starts after the events
-   * that the loop has consumed, but may repeat the most recent ones.
+   * that you have consumed, but may repeat the most recent ones.
    *
    * @return a token for {@link #from}
    */
