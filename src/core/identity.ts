@@ -1,4 +1,4 @@
-/** Branded identifier types, so that the compiler rejects one kind of ID in place of another. */
+/** Branded identifier types, so that passing the wrong kind of ID is a compile error. */
 
 declare const brand: unique symbol;
 

@@ -105,7 +105,7 @@ export function readClosedClock(reader: ByteReader): VectorClock {
       throw new MalformedError('non-canonical clock encoding');
     const before = clock.at(-1);
     const isAfterClosed = before?.replica === replica && isClosed(before);
-    // This pair should have been encoded as `closedBefore`.
+    // A compacted entry followed by an entry for the next epoch must be encoded as a single `closedBefore` item.
     if (kind === follows.entry && isAfterClosed && before.epoch + 1 === epoch)
       throw new MalformedError('non-canonical clock encoding');
     const standsForAll = kind === follows.closed || kind === follows.nothing;

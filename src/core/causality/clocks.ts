@@ -9,7 +9,7 @@ export interface Actor {
 }
 
 export interface Dot extends Actor {
-  /** Contiguous for each key and actor, starting at 1. Always below 2^53. */
+  /** Numbers an actor's writes to one key consecutively, starting at 1. Always below 2^53. */
   readonly counter: number;
 }
 
@@ -178,8 +178,8 @@ export function latestOf(clock: VectorClock, replica: ReplicaId): Dot | undefine
 export interface OwnReplica {
   readonly replica: ReplicaId;
   /**
-   * The lowest epoch in which this replica may continue to write, or 0 for no limit. Lower epochs are unsafe, because the replica
-   * may have sent writes from them to its peers and then lost those writes in a crash.
+   * The lowest epoch in which this replica may continue to write, or 0 for no limit. Lower epochs are unsafe: the replica may have
+   * made writes in those epochs, sent the writes to its peers, and then lost them in a crash.
    */
   readonly epochFloor: number;
   /** Forces a new epoch even if the last one could be reused. This is always safe. */
@@ -189,15 +189,15 @@ export interface OwnReplica {
 }
 
 /**
- * Returns true if this replica's next write could reuse a dot. That is possible if `incoming` covers writes that this replica made
- * and then lost, and their epoch is at least `epochFloor`.
+ * Returns true if this replica's next write could reuse a dot. That can happen if `incoming` covers writes that this replica made
+ * in epoch `epochFloor` or later and then lost.
  */
 export function couldReuseDot(
   local: VectorClock | undefined,
   incoming: VectorClock,
   { replica, epochFloor }: Pick<OwnReplica, 'replica' | 'epochFloor'>,
 ): boolean {
-  // Fast path: this runs for every incoming record, and amnesia is rare.
+  // Fast path: this runs for every incoming record, and a replica rarely loses its own writes.
   if (!provesAmnesia(local, incoming, replica)) return false;
   return (latestOf(incoming, replica) as Dot).epoch >= epochFloor;
 }
@@ -261,7 +261,7 @@ export class HybridClock {
     return this.#last;
   }
 
-  /** The current time, for comparing clocks. Reading it doesn't issue a timestamp. */
+  /** The current time, used to compare this clock with a peer's. Reading it doesn't issue a timestamp. */
   get now(): number {
     return Math.max(this.#wallMicros(), this.#last);
   }

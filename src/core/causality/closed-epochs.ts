@@ -10,7 +10,7 @@
 
 import { allWrites, type Dot, isClosed, type VectorClock } from './clocks.ts';
 
-/** Greater than any real epoch. An entry that is compacted up to this epoch means that its store will never write again. */
+/** Greater than any real epoch. Compacting a store's entry up to this epoch declares that the store will never write again. */
 export const lastEpoch = 0xffff_ffff;
 
 /**
@@ -57,7 +57,7 @@ export function withoutClosed<Version extends Seen>(
   return hasClosed(clock) ? leavingOut(versions, clock) : versions;
 }
 
-/** Kept out of `withoutClosed`, which runs on every write, because a function that contains closures is slower to call. */
+/** This is separate from `withoutClosed`, which runs on every write, because functions that contain closures are slower to call. */
 function leavingOut<Version extends Seen>(
   versions: readonly Version[],
   clock: VectorClock,

@@ -43,8 +43,8 @@ export type Causality =
       readonly kind: 'context';
       readonly context: CausalContext;
       /**
-       * Rejects the write if this replica has a version that the context doesn't cover. Touch uses it to avoid copying a stale
-       * value.
+       * If true, the write is rejected when this replica has a version that the context doesn't cover. A touch sets this flag so
+       * that it never rewrites a stale value.
        */
       readonly exact: boolean;
     }
@@ -125,11 +125,11 @@ export interface WriteRules {
   readonly nowMicros: number;
   readonly requests?: KeyRequests | undefined;
   /**
-   * Applies if an epoch is compacted in the context but not in the local clock. If true, the replica must catch up first. If false,
-   * the writer is assumed to have seen all the writes that this replica has from that epoch.
+   * Determines what happens when an epoch is compacted in the context but not in the local clock. If true, the replica must catch
+   * up first. If false, the writer is assumed to have seen all the writes that this replica has from that epoch.
    */
   readonly needsClosed?: boolean;
-  /** True if this replica has just merged the records of a quorum. */
+  /** True if this replica has just read the key from a quorum of replicas and merged their records. */
   readonly hasQuorum?: boolean;
   /** True if keys in this cluster may hold CRDTs. */
   readonly hasStates?: boolean;
@@ -183,7 +183,7 @@ export function decideWrite(
   // In a last-write-wins bucket, timestamps alone decide which version survives, so the replica doesn't need to catch up.
   if (isBehind && !lastWriteWins) return { kind: 'refused', why: 'context-not-reached' };
   if (causality.kind === 'context' && intent.expiry.kind === 'keep' && !clockReaches(known, seen)) {
-    // The write inherits the expiry of a version that this replica may not have received yet.
+    // The write must inherit its expiry from the versions that it supersedes, and this replica may not have them all yet.
     return { kind: 'refused', why: 'context-not-reached' };
   }
   if ((value === undefined || causality.kind === 'context') && mustCatchUp(local, seen, intent, rules))
@@ -256,7 +256,7 @@ function hasValue(local: VersionedRecord | undefined): boolean {
   return local?.versions.some(({ value }) => value !== undefined) === true;
 }
 
-/** Returns the writer's context, or the local record's context for a blind overwrite. */
+/** Returns the context that the write uses: the client's context or, for a blind overwrite, that of the local record. */
 function seenBy(causality: Causality, local: VersionedRecord | undefined): CausalContext {
   if (causality.kind === 'context') return causality.context;
   switch (causality.mode) {
@@ -300,7 +300,7 @@ function expiresAt(
     case 'keep': {
       let latest: number | undefined;
       for (const version of superseded) {
-        // Skip expired versions, or the new value would already be expired.
+        // Don't inherit the expiry of an expired version, because the new value would expire immediately.
         if (!isLive(version, nowMicros)) continue;
         if (version.expiresAt === undefined) return undefined;
         if (latest === undefined || version.expiresAt > latest) latest = version.expiresAt;

@@ -6,7 +6,7 @@
 import { ByteReader, type Crc32, MalformedError } from '../binary.ts';
 import type { ReplicaId } from '../identity.ts';
 
-/** The format without compacted epochs or a CRDT. See record-codec.ts. */
+/** The format number of records that have no compacted epochs and no CRDT state. See record-codec.ts. */
 const plainFormat = 1;
 const crcLength = 4;
 const flagRequestId = 2;

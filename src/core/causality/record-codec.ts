@@ -352,7 +352,10 @@ function unreadable(problem: string): DecodedContext {
   return { kind: 'invalid', problem };
 }
 
-/** Encodes and decodes one cluster's context tokens. The binding is a hash of the cluster ID, a zero byte and the record key. */
+/**
+ * Encodes and decodes one cluster's context tokens. Each token is bound to its key by a hash of the cluster ID, a zero byte and the
+ * record key.
+ */
 export class ContextTokens {
   readonly #prefix: Uint8Array;
   readonly #digest64: (bytes: Uint8Array) => Uint8Array;

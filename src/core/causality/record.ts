@@ -76,7 +76,7 @@ export function mergeRecords(
   return withState({ clock, versions: withoutClosed(versions, clock) }, state);
 }
 
-/** Returns true if `next` has a single new version that supersedes all of `record`. This common case merges without allocating. */
+/** Returns true if `next` has a single new version that supersedes all of `record`. This is common and needs no allocation. */
 function isSuccessor(next: VersionedRecord, record: VersionedRecord): boolean {
   if (next.versions.length !== 1 || next.state !== undefined || record.state !== undefined) return false;
   return !covers(record.clock, (next.versions[0] as Version).dot) && descends(next.clock, record.clock);
@@ -158,7 +158,7 @@ export function siblingsOf(record: VersionedRecord | undefined): number {
 export function siblingsIncluding(record: VersionedRecord, written: Dot): number {
   const version = record.versions.find(({ dot }) => sameDot(dot, written));
   if (version === undefined) return 0;
-  // The version was just written, so its timestamp serves as the current time.
+  // To check whether the CRDT state has expired, treat the new version's timestamp as the current time.
   return distinctVersions(record).length + (hasLiveState(record, version.writtenAt) ? 1 : 0);
 }
 
@@ -233,7 +233,7 @@ export function contextOf(record: VersionedRecord | undefined): CausalContext {
   return { clock: record.clock, dots: [], writtenAt };
 }
 
-/** Returns the writer's context extended by its own write. */
+/** Returns the writer's context with the dot of the new write added. */
 export function contextAfterWrite(seen: CausalContext, written: Dot, writtenAt: number): CausalContext {
   const latest = Math.max(seen.writtenAt, writtenAt);
   const isNext = counterOf(seen.clock, written) === written.counter - 1;

@@ -33,7 +33,7 @@ import { mergeRecords, sameRequest, type Version, type VersionedRecord } from '.
 /** A version that was created for a request. It may have been superseded since. */
 export interface RememberedAttempt {
   readonly dot: Dot;
-  /** The hash of the writer's clock, which needs only a tenth as much memory as the clock. Duplicates have equal clocks. */
+  /** A hash of the writer's clock. The full clock would take ten times as much memory. Duplicates have equal clocks. */
   readonly clockHash: number;
   /** The CRC-32 and length of the encoded value, or -1 for a delete. A retry must match it. */
   readonly fingerprint: number;
@@ -64,7 +64,7 @@ interface Entry extends RememberedAttempt {
   retries: RememberedAttempt[] | undefined;
 }
 
-/** The maximum number of attempts cached per request. Each replica creates at most one attempt, unless it loses the key. */
+/** The maximum number of attempts cached per request. A replica creates at most one, unless it loses the key's record. */
 const attemptsMax = 16;
 const none: readonly never[] = [];
 

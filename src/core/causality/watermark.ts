@@ -12,7 +12,7 @@ const aheadOfHybridMicros = 500_000;
 /**
  * Returns the next watermark, which is ahead of both the wall clock and the hybrid clock. The margin over the hybrid clock is
  * small, because each restart moves the hybrid clock forward by that margin. The watermark increases even if the wall clock moves
- * back, because peers would take a lower watermark for a rollback (membership/store-witness.ts).
+ * back, because peers would interpret a lower watermark as a rollback (membership/store-witness.ts).
  */
 export function nextWatermark(storedMicros: number, wallMicros: number, hybridMicros: number): number {
   return Math.max(wallMicros + aheadOfWallMicros, hybridMicros + aheadOfHybridMicros, storedMicros + 1);

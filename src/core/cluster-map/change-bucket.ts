@@ -104,7 +104,7 @@ export function deleteBucket(
   const others = map.deleted?.filter((bucket) => bucket.name !== name) ?? [];
   const draft = { ...changed.map, deleted: [...others, { name, by: changed.map.number, isGone: false }] };
   if (deleted.conflictPolicy !== 'linearizable') return { kind: 'changed', map: draft };
-  // A new bucket with this name must not accept or issue the revisions of the deleted one.
+  // If the bucket is recreated, it must not accept or reissue revisions that the deleted bucket used.
   const roundsFrom = Math.max(map.roundsFrom ?? 0, ballotBound(recentRevision, nowMicros));
   return { kind: 'changed', map: { ...draft, roundsFrom } };
 }

@@ -50,7 +50,7 @@ export function mustCompare(
   ownerClass: OwnerClass,
   changed: ChangedPartition,
 ): boolean {
-  // A bucket whose replication factor changes gets new Merkle trees, which are built from disk. Running an exchange in the copy
+  // When a bucket's replication factor changes, its Merkle trees must be rebuilt from disk. Running anti-entropy during the copy
   // phase ensures that the trees are ready before the joint phase.
   const hasNewTrees = step === 'copy' && ownerClass > copiesMax;
   return step === 'both' || hasNewTrees ? changed.other.includes(self) : isOnlyInOther(self, changed);

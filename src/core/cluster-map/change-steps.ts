@@ -86,7 +86,8 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
   const { step, other } = change;
   const needed = neededMembers(map, reports);
   const waits: string[] = [];
-  // In the copy phase, only members of the target arrangement have work to do. The rest must still be up for the joint phase.
+  // In the copy phase, only members of the target arrangement have work to do. The others must still be reachable, because the
+  // joint phase needs them.
   const busy = new Set(step === 'copy' ? other.members.map(({ id }) => id) : needed);
   for (const node of needed) {
     const report = reports.get(node);
@@ -149,7 +150,7 @@ export function followedBy(
   return { ...map, ...parts, number: map.number + 1 };
 }
 
-/** Returns the cluster's default replication factor, which follows changes to the `default` bucket's factor. */
+/** Returns the cluster's default replication factor. It changes whenever the factor of the `default` bucket changes. */
 function usualCopies({ replication, present }: ClusterMap, next: Arrangement): number {
   const copiesIn = ({ buckets }: Arrangement): number | undefined =>
     buckets.find(({ name }) => name === 'default')?.replication;

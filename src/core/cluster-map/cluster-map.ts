@@ -50,8 +50,8 @@ export interface VoterEntry {
  */
 export interface VotingStore extends VoterEntry {
   /**
-   * The replica ID of the store that will replace `store`, which was lost. Until the replacement is in sync, a decision needs two
-   * majorities: one of the replica set with the old store, and one of the replica set with the new store.
+   * The replica ID of the store that will replace the lost `store`. Until the replacement is in sync, a decision needs a majority
+   * of the replica set that contains the old store and a majority of the set that contains the new store.
    */
   readonly next?: number;
   /** Set if an operator has accepted the loss of any data that only `store` held. */
@@ -103,7 +103,7 @@ export function membersOf({ present, change }: Pick<ClusterMap, 'present' | 'cha
   return [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** The roles of the nodes for one partition. */
+/** The nodes that serve a partition, grouped by role. */
 export interface PartitionOwners {
   /** The nodes that count toward quorums: the union of all groups. */
   readonly homes: readonly NodeId[];

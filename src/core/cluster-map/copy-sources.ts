@@ -11,7 +11,7 @@ export interface CopyRequest {
   readonly missing: Set<PartitionId>;
   /** Updated during the copy. */
   readonly counts: CopyCounts;
-  /** Returns the replicas of a partition for each class of buckets that is being copied. */
+  /** Returns a partition's replica sets, one for each owner class that is being copied. */
   readonly ownersOf: (partition: PartitionId) => readonly (readonly NodeId[])[];
   /**
    * True if the node has no keys yet, because it is joining or has lost its store. Such a node may copy faster, because no quorum
@@ -29,9 +29,9 @@ export interface ReachableNodes {
 const nearFactor = 3;
 
 /**
- * Returns the nodes to copy a partition from, in order of preference. `owners` lists the current replicas of each incoming class of
- * buckets. Nodes that hold all classes are preferred. The order of the nearby nodes rotates with the partition, so that no single
- * node serves the whole copy at the expense of its clients.
+ * Returns the nodes to copy a partition from, in order of preference. `owners` has the current replica set of each owner class that
+ * is being copied. Nodes that are in every set are preferred. Low-latency nodes come first, and each partition starts with a
+ * different one of them, so that no single node has to send all the data and slow down its own clients.
  */
 export function copySources(
   owners: readonly (readonly NodeId[])[],

@@ -31,7 +31,7 @@ export function isSameAddress(one: MemberAddress, other: MemberAddress): boolean
   );
 }
 
-/** Returns the new address of a member, or `undefined` to keep the one it has. */
+/** Returns a member's new address, or `undefined` to leave the address unchanged. */
 export type AddressLookup = (member: MapMember) => MemberAddress | undefined;
 
 /** Returns the same array if no address differs. */

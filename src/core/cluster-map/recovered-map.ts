@@ -32,7 +32,7 @@ export function recoveredMap(
   lost: {
     readonly nodes: readonly NodeId[];
     readonly stores: readonly number[];
-    /** Survivors that have lost the store that voted on linearizable keys. Data that only those stores held is abandoned. */
+    /** The survivors whose voting store for linearizable keys was lost. Any data that only those stores held is abandoned. */
     readonly forgetful?: readonly NodeId[];
   },
 ): MapDraft {
@@ -59,6 +59,6 @@ export function isFromOtherSideOfSplit(
   own: Pick<ClusterMap, 'lost'>,
   store: number,
 ): boolean {
-  // The list of lost stores only grows, so any map that descends from `own` includes all of its lost stores.
+  // Stores are never removed from `lost`, so a map that lacks one of the entries in `own.lost` can't descend from `own`.
   return other.lost.includes(store) && own.lost.some((lost) => !other.lost.includes(lost));
 }

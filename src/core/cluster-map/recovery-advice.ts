@@ -32,8 +32,8 @@ export function keyRecoveryAdvice(
     ({ node, store, isGivenUp }) =>
       replicas.includes(node) && isGivenUp !== true && (storeOf(node) ?? store) !== store,
   );
-  // If a key has only one replica, the next map lets that replica's new store vote. Recovery is then needed only if the cluster
-  // can't agree on a new map.
+  // If a key's only replica gets a new store, the next map automatically makes that store a voter. In that case, recovery is needed
+  // only if the cluster can't agree on the next map.
   if (replaced.length < Math.max(2, quorumOf(replicas.length)))
     return replaced.length > 0 ? clusterRecoveryAdvice(map, storeOf) : undefined;
   return adviceFor(map, replaced, 'this linearizable key is unavailable');

@@ -19,7 +19,7 @@ export interface SettledStore {
   readonly newest: number;
 }
 
-/** Returns true if the actor's store is known to have no undelivered hints that contain the actor's writes. */
+/** Returns true if it is certain that none of the actor's writes are still waiting in its store as undelivered hints. */
 export function isSettled(settled: readonly SettledStore[] | undefined, actor: Actor): boolean {
   const known = settled?.find(({ store }) => storeOf(store) === storeOf(actor.replica));
   return known !== undefined && epochPlace(known.store, actor) <= known.newest;

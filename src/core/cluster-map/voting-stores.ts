@@ -70,7 +70,7 @@ export function votersOf(
     if (store === known.store) return [{ node, store }];
     const lostStore = { node, store: known.store, ...(known.isGivenUp && { isGivenUp: known.isGivenUp }) };
     if (!isUsable) return [lostStore];
-    // No catch-up is needed if the member is not a replica yet or is the only member.
+    // The new store doesn't have to catch up if the member isn't a replica yet, or if the cluster has no other members.
     if (!owners.has(node) || members.length === 1) return [{ node, store }];
     if (known.next === store && isInSync(store)) return [{ node, store }];
     return [{ ...lostStore, next: store }];
@@ -101,7 +101,10 @@ export function roundsFromOf(
   return Math.min((roundsFrom ?? 0) + ballotsSkipped, roundMax - ballotsSkipped);
 }
 
-/** Returns the members whose new store can vote immediately, although it has no promises and hasn't synced. See `votersOf`. */
+/**
+ * Returns the members whose new store gets a vote immediately, without first syncing with the other replicas. Such a store has none
+ * of the old store's promises. See `votersOf`.
+ */
 function replacedVoters(
   before: Pick<ClusterMap, 'voters'>,
   next: Pick<ClusterMap, 'voters'>,
@@ -138,7 +141,7 @@ const unnamed = 0;
 
 /** A set of linearizable keys that have the same replicas. One Paxos promise covers all of them. */
 export interface KeyPartition {
-  /** The replication factor of the keys' buckets. */
+  /** The replication factor of the buckets that contain these keys. */
   readonly replication: number;
   readonly partition: PartitionId;
 }

@@ -20,7 +20,7 @@ export type ConsistencyLevel =
   /** Only for linearizable buckets, whose operations run in `src/linearizable`. */
   | 'linearizable';
 
-/** A named level, or an explicit number of replicas from 1 to N. */
+/** The consistency that a request asks for: either a named level or a number of replicas from 1 to N. */
 export type Strength =
   | { readonly kind: 'level'; readonly level: ConsistencyLevel }
   | { readonly kind: 'replicas'; readonly count: number };
@@ -68,7 +68,7 @@ export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
 }
 
-/** Applies `restoreResponsesOf` to each replica set. Only the sets that contain the corrupt replica need to respond. */
+/** Returns the responses needed to replace a corrupt record. Only the sets that contain the corrupt replica have to respond. */
 export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
   return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
 }
@@ -79,9 +79,9 @@ export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly
 }
 
 /**
- * Returns the responses that an operation needs from each of the key's replica sets. The strength has already been validated
- * against the bucket's N. While N is being lowered, a set may have fewer replicas than the strength requires. In that case,
- * responses from all replicas in the set are enough.
+ * Returns the responses that an operation needs from each of the key's replica sets. `strength` has already been validated against
+ * the bucket's N. While N is being lowered, a set may have fewer replicas than `strength` requires. In that case, responses from
+ * all replicas in the set are enough.
  */
 export function requirementOf(
   strength: Strength,
@@ -122,7 +122,7 @@ export function lackingGroup(
   return undefined;
 }
 
-/** Picks as few replicas as the level needs from `nearest`, in order. Returns `undefined` if there are too few. */
+/** Picks just enough replicas to meet the level, taking them from `nearest` in order. Returns `undefined` if there are too few. */
 export function nearestReplicas(
   groups: readonly ResponseGroup[],
   nearest: readonly NodeId[],

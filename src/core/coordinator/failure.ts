@@ -87,7 +87,7 @@ export type Failure =
       readonly record: VersionedRecord | undefined;
       readonly problem: string;
     }
-  /** The bucket has reached its storage quota, and the write would grow a key. */
+  /** The bucket has reached its storage quota, and the write would add more data. */
   | { readonly kind: 'bucket-full'; readonly bucket: string }
   | { readonly kind: 'overloaded'; readonly retryAfterMs: number; readonly problem: string }
   | { readonly kind: 'draining' }

@@ -61,7 +61,7 @@ export interface Held {
 
 interface Response {
   readonly digest: Digest;
-  /** The digest of the replica's original response. `digest` changes with repairs. */
+  /** The digest of the replica's first response. Unlike `digest`, it doesn't change when the replica is repaired. */
   readonly firstDigest: Digest;
   /** False while only the digest is known. */
   readonly full: boolean;
@@ -306,7 +306,7 @@ export class ReadCore {
       for (const node of behind) this.#repairing.set(node, merged);
       return { kind: 'repair', record, nodes: behind };
     }
-    // Every replica that responded has the merged record, is receiving it, or has failed, so waiting can't deadlock.
+    // Waiting can't deadlock: each replica that responded already has the merged record, is being repaired, or has failed.
     return this.#isMetBy(holderBits) ? { kind: 'answer', record } : { kind: 'wait' };
   }
 
@@ -314,7 +314,7 @@ export class ReadCore {
   #toFetch(): NodeId[] {
     const known = new Set<Digest>();
     for (const response of this.#responses.values()) {
-      // Also count the digest from before any repair, because that record has already been merged.
+      // The record that the replica had before it was repaired is already merged, so its digest is known too.
       if (response.full) known.add(response.digest).add(response.firstDigest);
     }
     const nodes: NodeId[] = [];
@@ -365,7 +365,7 @@ export class ReadCore {
     return nodes;
   }
 
-  /** Returns the unqueried replica that is in the most groups not yet satisfied by `bits`. Ties go to the earlier candidate. */
+  /** Returns the unqueried replica that belongs to the most groups still short of responses. The first candidate wins a tie. */
   #mostHelpful(bits: number): NodeId | undefined {
     const { candidates } = this.#options;
     let best: NodeId | undefined;
@@ -403,7 +403,7 @@ export class ReadCore {
     return at < 0 ? 0 : 1 << at;
   }
 
-  /** Stops waiting for a replica and returns its bit, or 0 if it was not awaited. */
+  /** Stops waiting for a replica. Returns its bit, or 0 if no response from it was pending. */
   #endWait(node: NodeId): number {
     const bit = this.#bitOf(node) & this.#awaitedBits;
     this.#awaitedBits &= ~bit;

@@ -25,7 +25,7 @@ export interface WriteCoreOptions {
   readonly groups: readonly ResponseGroup[];
   /** True if only fsynced acknowledgments count. */
   readonly syncedOnly: boolean;
-  /** For sloppy handoff, the fallback nodes in order of preference. A stored hint counts as a response from its target. */
+  /** For sloppy handoff, the fallback nodes in order of preference. A hint stored for a replica counts as its response. */
   readonly fallbacks?: readonly NodeId[];
   /** For sloppy handoff, the replicas that are probably down. They may still respond, but the write doesn't wait for them. */
   readonly down?: readonly NodeId[];
@@ -42,7 +42,7 @@ const none: readonly never[] = [];
 /** Every write creates an instance, so lists are allocated only on failure. */
 export class WriteCore {
   readonly #options: WriteCoreOptions;
-  /** See `bitsOfGroups`. In all bitmasks, a replica's bit is its index in `homes`. */
+  /** One bitmask per group (see `bitsOfGroups`). In every bitmask of this class, bit i represents `homes[i]`. */
   readonly #groupBits: readonly number[] | undefined;
   /** The replicas that have not responded yet. Only a replica's first response counts. */
   #silentBits: number;
@@ -155,7 +155,7 @@ export class WriteCore {
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
       if (held + silent >= responses) continue;
-      // This can overestimate, because a pending replica is counted twice if a request to its fallback node is also pending.
+      // The total may be too high, because a replica is counted twice while both it and its fallback node have yet to respond.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
@@ -186,7 +186,7 @@ export class WriteCore {
     return countBits(this.#ackedBits);
   }
 
-  /** The number of acknowledgments that were fsynced. */
+  /** The number of replicas that fsynced the write before acknowledging it. */
   get synced(): number {
     return countBits(this.#syncedBits);
   }

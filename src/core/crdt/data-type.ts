@@ -20,7 +20,7 @@ export interface Clocks {
 
 /** Describes the write that a CRDT change is part of. */
 export interface Write {
-  /** The write's dot. Before the write, the coordinating replica has already seen all the dots in the current state. */
+  /** The write's dot. The coordinating replica has seen every dot in the state that the write is applied to. */
   readonly dot: Dot;
   /** The hybrid clock time in microseconds since 1970. It's later than every change that the replica has seen. */
   readonly writtenAt: number;
@@ -39,7 +39,7 @@ export interface DataType<State, Change, Value> {
   readonly keepsRemoved: boolean;
   merge(a: State, b: State, clocks: Clocks): State;
   change(state: State, change: Change, write: Write): State;
-  /** Removes the entries that the remover has seen. */
+  /** Removes the entries that the client had seen when it requested the removal. */
   clear(state: State, hasSeen: HasSeen): State;
   valueOf(state: State): Value;
   /** Returns the number of members in the state, or 0 for a type without members. */

@@ -100,19 +100,19 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   return mergeSorted(fields, [target], compareFields, (field, added) => {
     if (added === undefined) return field;
     const before = field ?? added;
-    // Merging in another replica's removal of a counter doesn't clear the counter's rows, so clear them before applying the change.
+    // A counter that was removed on another replica may still have its old rows after a merge, so clear them before reusing it.
     const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
     return { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
   });
 }
 
-/** Removes the changes that the remover has seen from the fields at or below the path. */
+/** Clears the fields at or below the path. Only changes that the client has seen are removed. */
 export function clearFields(fields: Fields, path: Path, hasSeen: HasSeen): Fields {
   return mergeSorted(fields, [], compareFields, (field) => {
     if (field === undefined || !isBelow(field.path, path)) return field;
     const type = typeOf(field);
     const dots = withoutSeen(field.dots, hasSeen);
-    // If a counter has changes that the remover hasn't seen, the amount to remove is unknown, so keep the counter.
+    // If a counter has changes that the client hasn't seen, the amount to subtract is unknown, so keep the counter.
     if (dots.length > 0 && type.keepsRemoved) return field;
     return withState(field, dots, type.clear(field.state, hasSeen));
   });

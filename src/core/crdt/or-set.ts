@@ -12,7 +12,7 @@ import type { StateReader, StateWriter } from './state-codec.ts';
 
 export interface Member {
   readonly bytes: Uint8Array;
-  /** The dots of the writes that added the member. A removal deletes the dots that it has seen. The list is never empty. */
+  /** The dots of the writes that added the member. Never empty. A removal deletes only the dots that the client has seen. */
   readonly dots: DotStore;
 }
 
@@ -78,7 +78,7 @@ export function mergeMembers(a: Members, b: Members, clocks: Clocks): Members {
   });
 }
 
-/** Adds members. If a member already exists, the new dot replaces its old dots, because the write has seen them. */
+/** Adds members. If a member already exists, the new dot replaces its old dots, because this write supersedes them. */
 export function withMembers(members: Members, added: readonly Uint8Array[], dot: Dot): Members {
   if (added.length === 0) return members;
   const dots = [dot];

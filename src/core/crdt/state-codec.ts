@@ -147,7 +147,7 @@ export class StateReader {
     return { replica: known.replica, epoch };
   }
 
-  /** Reads the counter of a dot, which follows its actor. */
+  /** Reads the counter part of a dot. The caller has already read the dot's actor. */
   counter(actor: Actor): number {
     const counter = this.#reader.varint();
     if (counter === 0 || counter > counterMax || counter > counterOf(this.#clock, actor))

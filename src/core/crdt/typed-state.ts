@@ -82,8 +82,8 @@ export function mergeStates(
   }
   const merged = mergeInto(a ?? emptyState, b ?? emptyState, clocks);
   if (merged === a || b === undefined) return merged;
-  // Merge the result into `b`, so that `b` itself is returned if it is equal to the result. Passing the clock of `b` for both sides
-  // is safe, because that clock covers everything in `b`.
+  // Merge the result into `b` so that, if the two are equal, the function returns the `b` object instead of a copy. It is safe to
+  // pass `clocks.b` for both sides, because that clock covers everything in `b`.
   return mergeInto(b, merged, { a: clocks.b, b: clocks.b });
 }
 
@@ -97,8 +97,8 @@ export function updateState(
   const { changes, setsExpiry, expiresAt, requestId, fingerprint } = update;
   const before = state ?? emptyState;
   const lives = isLiveState(before, nowMicros);
-  // An update to an expired value starts from an empty state. A touch (an update without changes) is the exception: its caller has
-  // just read the value before it expired, so the touch must preserve the fields.
+  // An update to an expired value starts from an empty state. A touch (an update without changes) is the exception: the value was
+  // still live when the caller read it a moment ago, so the touch must preserve the fields.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
@@ -112,7 +112,7 @@ export function updateState(
   };
 }
 
-/** Applies a deletion, which removes the changes that its writer has seen. `writtenAt` may be backdated (see `keepsLater`). */
+/** Applies a deletion, which removes the changes that the client has seen. `writtenAt` may be backdated (see `keepsLater`). */
 export function deleteState(state: TypedState, hasSeen: HasSeen, writtenAt: number): TypedState {
   const changedAt = Math.max(state.changedAt, writtenAt);
   return { ...state, fields: clearFields(state.fields, [], hasSeen), changedAt };
@@ -205,7 +205,8 @@ function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: nex
 }
 
 /**
- * Clears the old `state` of a key that another replica has recreated, and gives it the new expiry. `known` is that replica's clock.
+ * Clears the old `state` of a key that another replica has recreated, and applies the recreated key's expiry. `known` is the vector
+ * clock of the replica that recreated the key.
  */
 function endedBefore(state: TypedState, { expiry }: TypedState, known: VectorClock): TypedState {
   const fields = clearFields(state.fields, [], (dot) => !covers(known, dot));

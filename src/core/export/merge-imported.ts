@@ -63,9 +63,9 @@ function differingWrite(held: VersionedRecord, imported: VersionedRecord): Dot |
 }
 
 /**
- * Finds an imported write that the key's clock covers even though the key never received the write. A write that the key did
- * receive is either still there or was superseded by a later version. Only versions that the imported clock doesn't cover can be
- * that later version, because the file would otherwise not contain the write.
+ * Finds an imported write that the key's clock covers even though the key never received the write. If the key did receive a write,
+ * then either the write is still there or a later version superseded it. That later version can't be covered by the imported clock,
+ * because then the file wouldn't contain the superseded write.
  */
 function forgottenWrite(held: VersionedRecord, imported: VersionedRecord): Dot | undefined {
   if (!hasClosed(held.clock)) return undefined;

@@ -25,7 +25,8 @@ export const loadSlack = 0.05;
 
 /**
  * Absorbs floating-point error, which depends on member order: 1.05 x 1,024 / 4.2 may yield 256.00000000000006, which must not
- * round up to 257. The tolerance is far larger than that error and far smaller than e, so no bound falls below the fair share.
+ * round up to 257. The tolerance is far larger than that error and far smaller than `loadSlack`, so no bound falls below the fair
+ * share.
  */
 const roundingTolerance = 1e-9;
 
@@ -151,7 +152,7 @@ class Assignment {
 
   /** Brings every node's load within its bound. */
   passSurplusOn(): void {
-    // Most excess partitions can move directly to a node with room, so try that before searching for chains.
+    // Most excess partitions can move directly to a node with room, so try that before searching for multistep moves.
     for (let slot = 0; slot < this.homes.length; slot++) {
       const source = this.homes[slot] as number;
       if (!this.#hasSurplus(source)) continue;
@@ -167,11 +168,11 @@ class Assignment {
     }
   }
 
-  /** Finds the shortest chain of exchanges from `source` to a node with room, using breadth-first search, and applies it. */
+  /** Moves one unit of load from `source` to a node with room. Breadth-first search finds the shortest chain of moves. */
   #passOneOn(source: number): boolean {
     const unseen = new Set(this.#loads.keys());
     unseen.delete(source);
-    // The slot that each node would take over. The slot's current replica is the previous node in the chain.
+    // For each node in a chain, the slot that it would take over from the previous node.
     const slotOf = new Int32Array(this.#loads.length).fill(-1);
     let frontier = new Set([source]);
     while (frontier.size > 0 && unseen.size > 0) {

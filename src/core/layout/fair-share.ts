@@ -19,8 +19,8 @@ export function fairShares(
     else zone.push(index);
   }
 
-  // If a zone's weighted share would violate the placement rules, pin the zone at one copy of each partition and divide the rest
-  // among the other zones. Every iteration but the last pins at least one zone, so the loop terminates.
+  // If a zone's weighted share would violate the placement rules, give that zone exactly one copy of each partition and divide the
+  // rest among the other zones. Every iteration but the last assigns at least one zone its final share, so the loop terminates.
   let open = [...zones.values()];
   let left = partitions * copies;
   while (open.length > 0) {

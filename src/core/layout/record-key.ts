@@ -15,7 +15,7 @@ import { allocateBytes } from '../byte-slab.ts';
 /** A parsed record key. The byte arrays are views of the record key, so copy them if its buffer is reused. */
 export interface RecordName {
   readonly bucket: string;
-  /** Empty if the key has a group. */
+  /** The key, if it doesn't belong to a group. For a grouped key, this is empty and `groupKey` is set instead. */
   readonly key: Uint8Array;
   readonly group?: Uint8Array;
   /** The key within its group. */
@@ -53,7 +53,7 @@ export function groupedRecordKeyOf(bucket: string, group: Uint8Array, key: Uint8
   return recordKey;
 }
 
-/** Allocates the bucket name followed by `length` zero bytes. */
+/** Allocates a record key that consists of the bucket name followed by `length` zero bytes. */
 function named(bucket: string, length: number): Uint8Array {
   const bucketLength = bucket.length;
   assert(bucketLength > 0 && bucketLength <= bucketNameLengthMax, 'a bucket name has 1 to 64 characters');
@@ -77,7 +77,7 @@ export function recordKeysOf(bucket: string): { readonly from: Uint8Array; reado
 /** Returns the part of a record key that determines placement: the bucket and group, or the whole key if it has no group. */
 export function placingPart(recordKey: Uint8Array): Uint8Array {
   let at = 0;
-  // Every character of a bucket name is greater than `withGroup`.
+  // Scan to the separator byte, which is lower than any character in a bucket name.
   while ((recordKey[at] as number) > withGroup) at++;
   return recordKey[at] === withGroup ? recordKey.subarray(0, at + 2 + (recordKey[at + 1] ?? 0)) : recordKey;
 }

@@ -1,6 +1,6 @@
 /**
- * The ring of virtual nodes (Karger et al. 1997; Dynamo section 4.2). Each member has many tokens, so its share tracks its weight
- * and a membership change is spread over all other members.
+ * The ring of virtual nodes (Karger et al. 1997; Dynamo section 4.2). Each member has many tokens, so its share of the ring is
+ * roughly proportional to its weight, and adding or removing a member affects all the other members about evenly.
  */
 
 import { assert } from '../assert.ts';

@@ -25,11 +25,11 @@ export type LayoutDecision =
   | { readonly kind: 'serve'; readonly remember: string }
   | {
       readonly kind: 'refuse';
-      /** The differences, in the terms of the configuration file: `members.n4.zone was b and is a`. */
+      /** The differences, described with configuration file paths, such as `members.n4.zone was b and is a`. */
       readonly changes: readonly string[];
       /** The number of partitions whose replicas would change. */
       readonly partitions: number;
-      /** The serialized layout. The node persists it if no node turns out to have data, which makes the change harmless. */
+      /** The serialized new layout. If no node has any data, the change is harmless and the node persists this layout. */
       readonly remember: string;
       /** The members that are in both the old and the new layout, and so may have data. */
       readonly remaining: readonly NodeId[];
@@ -81,7 +81,7 @@ function partitionsMoved(before: Ownership, after: Ownership, hash: Hash64): num
   return moved.size;
 }
 
-/** Returns each partition's replica set as an order-independent string. */
+/** Returns each partition's replicas as a string of sorted node IDs. */
 function ownersOf({ members, partitions }: Ownership, copies: number, hash: Hash64): readonly string[] {
   const placement = new Placement({ version: 1, members, replication: copies, partitions }, copies, hash);
   return Array.from({ length: partitions }, (_, partition) =>
@@ -125,7 +125,7 @@ function textOf({ members, copies }: Ownership): string {
   });
 }
 
-/** The partition count is stored separately and never changes. */
+/** Parses a stored layout. The text omits the partition count, which is stored separately and never changes. */
 function parse(text: string, partitions: number): Ownership | undefined {
   try {
     const { members, copies } = JSON.parse(text) as {

@@ -70,7 +70,7 @@ export function handleCall(before: PartitionPromise, held: HeldRecord, call: Own
   if (round < least && !isReader)
     return { response: { kind: 'refused', round: least }, promise: before, change: undefined };
   const promise = isCopy ? before : withRound(before, round);
-  // Only a write that repairs this corruption may replace a corrupt record. Any other record could be older than the corrupt one.
+  // Only a repair for this specific corruption may overwrite a corrupt record. Any other write could carry older data.
   if (held.kind === 'damaged' && !(call.kind === 'write' && call.mends === held.damage))
     return { response: held, promise, change: undefined };
   switch (call.kind) {

@@ -17,8 +17,8 @@ export interface ExpiryClock {
 
 /**
  * Once a replica has stored a record for this long, the record also expires when the wall clock passes `expiresAt`. A replica
- * underestimates a record's age if it received the record late or was down for a while. This rule limits the resulting delay for
- * long-lived values.
+ * underestimates a record's age if it received the record late or was down for a while, which delays the expiry. This rule limits
+ * that delay for long-lived values.
  */
 export const leaseMicrosMax = 3_600_000_000;
 

@@ -136,8 +136,8 @@ export function* writeRecord(
  * `undefined` if the outcome is unknown. Returns `written` if the key had to be rewritten. A successful rewrite also proves that
  * this node was still the leader at some point during this call.
  *
- * The rewritten record gets a version number from the current ballot. With its old number, it could still be superseded by a record
- * that was written in an intermediate ballot.
+ * The rewritten record gets a version number from the current ballot. If it kept its old number, a record written in any ballot
+ * between the old and the current one could still supersede it.
  */
 export function* settle(
   lead: Leadership,

@@ -32,7 +32,7 @@ export function* collectDeletion(
 ): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined) return false;
-  // The node that requested the collection may still hold a tombstone that the other acceptors have removed.
+  // The node that requested garbage collection may still hold a tombstone that the other acceptors have removed.
   if (state.stamp === 0) yield* repairRecord(lead, key);
   if (state.stamp === 0 || !mayCollect(state)) return false;
   const shown = yield { kind: 'compare' };
@@ -83,7 +83,7 @@ export function* rewriteRecord(
 export function* transferKey(lead: Leadership, key: LedKey): Asking<boolean> {
   const state = yield* latestState(lead, key);
   if (state === undefined || (yield* settle(lead, key, state)) === undefined) return false;
-  // Read the floor after the key, because an acceptor may have removed tombstones, and raised its floor, in the meantime.
+  // Read the revision floor last, because an acceptor may have collected tombstones and raised its floor since the key was read.
   const shown = yield { kind: 'read' };
   if (shown === undefined) return false;
   return (yield { kind: 'raise-floor', floor: floorOf(shown) }) !== undefined;

@@ -114,10 +114,10 @@ function holds(condition: Condition, { stamp, revision, value }: LinearizableRec
       return value !== undefined;
     case 'revision':
       if (condition.hasValue === true && value === undefined) return false;
-      // A condition on revision 0 means "never written". Such a key must still match after a restore raises the revision floor.
+      // Revision 0 in a condition means "never written". That condition must still hold after a restore raises the revision floor.
       if (stamp === 0 && condition.revision === 0) return isRevisionFloor(revision);
-      // A key without a record reports the revision floor, which may differ between acceptors. The condition therefore matches if
-      // its revision is at least the floor.
+      // A key without a record reports the revision floor as its revision, and the floor may differ between acceptors. Any expected
+      // revision at or above the floor therefore matches.
       return stamp === 0 ? condition.revision >= revision : condition.revision === revision;
     case 'value':
       return value !== undefined && condition.passes(value);

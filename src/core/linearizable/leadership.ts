@@ -25,11 +25,11 @@ export interface LedKey {
 }
 
 export interface LeadershipOptions {
-  /** The number of requests that a record remembers. The constant `requestsMax` is both the default and the maximum. */
+  /** The number of request IDs that a record stores. It defaults to the `requestsMax` constant and can't exceed it. */
   readonly requestsMax: number;
 }
 
-/** The version numbers reserved for in-flight requests. The leader stops admitting new requests once only this many remain. */
+/** How many version numbers are reserved for in-flight requests. The leader rejects new requests once only these remain. */
 const stampsReserved = 2 ** 20;
 const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];
@@ -110,7 +110,7 @@ export interface KnownLeader {
   readonly round: number;
 }
 
-/** This node doesn't lead the key and did nothing with the request, so the caller can try another node. */
+/** This node isn't the leader for the key and didn't execute the request, so the caller can try another node. */
 export class NotLeadingError extends Error {
   override readonly name = 'NotLeadingError';
   readonly leader: KnownLeader;

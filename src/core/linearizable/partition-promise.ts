@@ -19,7 +19,7 @@ export interface PartitionPromise {
 
 export const noPromise: PartitionPromise = { round: 0, leader: undefined, floor: 0 };
 
-/** Returns the promise after a prepare request, or `undefined` if the ballot is rejected. */
+/** Handles a prepare request. Returns the acceptor's updated promise, or `undefined` if the ballot is rejected. */
 export function promiseRound(
   before: PartitionPromise,
   round: number,
@@ -30,7 +30,7 @@ export function promiseRound(
   return round === before.round && isSameLeader(before.leader, leader) ? before : undefined;
 }
 
-/** Raises the promise to `round`, if that is higher. An acceptor does this when it serves a call from that ballot. */
+/** Raises the promised ballot to `round`, if that is higher. An acceptor does this when it handles a request with that ballot. */
 export function withRound(before: PartitionPromise, round: number): PartitionPromise {
   return round > before.round ? { ...before, round, leader: undefined } : before;
 }

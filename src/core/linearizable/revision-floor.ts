@@ -21,17 +21,18 @@ const microsPerBallot = 60_000_000;
  */
 const ballotMargin = 1_024;
 /**
- * The cap on the ballot bound. It leaves spare ballots for elections, even if a wrong clock or a bad request maxes out the bound.
+ * The highest value allowed for the ballots' lower bound. The ballots above it stay available for elections, even if a wrong clock
+ * or a bad request pushes the bound as high as it can go.
  */
 const boundMax = Math.floor(roundMax * 0.875);
 const clockBoundMax = Math.floor(roundMax * 0.75);
 
-/** Returns a revision that is lower than every revision issued under a map with this `roundsFrom`. */
+/** Returns a revision below all those that leaders can issue while the cluster map has this `roundsFrom`. */
 export function revisionFloor(roundsFrom: number | undefined): number {
   return roundsFrom ? stampOf(roundsFrom + 1, 0) : 0;
 }
 
-/** Returns true if a revision comes from `revisionFloor`. Writes never use the first version number of a ballot. */
+/** Returns true if `revision` is a result of `revisionFloor`. Writes never use the first version number of a ballot. */
 export function isRevisionFloor(revision: number): boolean {
   return revision % stampsPerRound === 0;
 }
@@ -46,7 +47,7 @@ export function ballotBound(revision: number, nowMicros: number): number {
 }
 
 /**
- * The highest restored revision that new revisions are guaranteed to exceed. Higher revisions can be restored, but without that
- * guarantee.
+ * After a restore, new revisions are guaranteed to exceed the restored ones only if those are at most this value. Higher revisions
+ * can still be restored, but without that guarantee.
  */
 export const restorableRevisionMax: number = revisionFloor(boundMax) - 1;

@@ -69,7 +69,7 @@ export function countTotal(fields: Fields, asked: TotalChange, write: Write, sta
   return counted(fields, asked, write, { place, rows: kept, amount: total - before });
 }
 
-/** Returns true for the hidden register of totals, which is kept even though it is marked as removed. */
+/** Returns true for the hidden register that stores the clients' totals. It is kept even though it is marked as removed. */
 export function isTotals(field: Field): boolean {
   return field.type === 'assign' && !exists(field) && field.path.at(-1)?.length === 0;
 }

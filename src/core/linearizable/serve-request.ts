@@ -7,7 +7,7 @@ import type { LinearizableRecord } from './linearizable-record.ts';
 export type ServedRequest =
   /** `isReplayed` is true if an earlier attempt applied the write. */
   | { readonly kind: 'written'; readonly revision: number; readonly isReplayed: boolean }
-  /** The result of a read, or the state that failed the condition. */
+  /** Nothing was written, because the request was a read or its condition was false. `state` is the key's current state. */
   | { readonly kind: 'unchanged'; readonly state: LinearizableRecord }
   /** See `RequestDecision`. */
   | { readonly kind: 'forgotten' | 'id-reused' }

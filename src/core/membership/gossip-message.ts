@@ -56,7 +56,7 @@ export function utf8Bytes(text: string): number {
   return bytes;
 }
 
-/** The size of a tag plus a length below 2 MiB. */
+/** The maximum encoded size of a protobuf field tag and length prefix, for lengths below 2 MiB. */
 const lengthPrefixMax = 4;
 
 function nested(bytes: number): number {

@@ -3,7 +3,7 @@
  * failed node, so that both sides of a healed network partition reconnect, and sometimes a seed, so that isolated groups merge.
  */
 
-/** `pick` returns a uniform random number in [0, 1), and is called once per choice. */
+/** The inputs to `choosePartners`. `pick` returns a uniform random number in [0, 1), and is called once per random choice. */
 export interface PartnerChoice {
   readonly up: readonly string[];
   readonly failed: readonly string[];

@@ -1,6 +1,7 @@
 /**
- * A node's copy of every member's state, and its reconciliation with Scuttlebutt (van Renesse, Dumitriu, Gough, Thomas, "Efficient
- * Reconciliation and Flow Control for Anti-Entropy Protocols", LADIS 2008, section 3). Generations work as in Cassandra's Gossiper.
+ * A node's copy of every member's state. Nodes sync their copies using Scuttlebutt (van Renesse, Dumitriu, Gough, Thomas,
+ * "Efficient Reconciliation and Flow Control for Anti-Entropy Protocols", LADIS 2008, section 3). Generations work as in
+ * Cassandra's Gossiper.
  *
  * Invariants:
  *
@@ -29,7 +30,7 @@ import {
 export interface GossipResponse {
   /** The entries that the other node lacks. */
   readonly deltas: readonly MemberDelta[];
-  /** This node's digests of the members for which the other node has newer entries. */
+  /** The members for which the other node has newer entries. Each digest says what this node already has. */
   readonly wanted: readonly MemberDigest[];
 }
 
@@ -276,8 +277,7 @@ export class GossipState {
       return undefined;
     }
     if (member === this.#own && isNewer({ generation, version }, member)) {
-      // The digest describes an earlier process of this node that ran with its clock set ahead. Supersede it with a higher
-      // generation.
+      // The digest comes from an earlier run of this node whose clock was ahead. Switch to a higher generation to supersede it.
       this.counters.ownEntriesClaimed++;
       member.generation = generation + 1;
       this.#revision++;

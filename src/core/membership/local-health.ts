@@ -21,7 +21,7 @@ export class LocalHealth {
     this.#changedMs = nowMs - togetherMs;
   }
 
-  /** Records that a local timer fired late, a prober didn't respond at all, or another node suspects this one. */
+  /** Records a sign of local trouble: a late timer, no response from a prober, or a suspicion raised against this node. */
   badSign(nowMs: number): void {
     if (nowMs - this.#changedMs < togetherMs && this.#score > 0) return;
     this.#score = Math.min(scoreMax, this.score(nowMs) + 1);

@@ -1,4 +1,4 @@
-/** Measures how long a peer has been silent while calls were waiting for it. Idle time doesn't count. */
+/** Measures how long a peer has been silent while calls to it were pending. Idle time doesn't count. */
 
 export type SilenceVerdict =
   | { readonly kind: 'patient' }

@@ -66,7 +66,7 @@ interface Probe {
   readonly through: readonly string[];
   readonly silent: Set<string>;
   reachedBy: string | undefined;
-  /** True once the probe has timed out and the probers that didn't respond have been reported. */
+  /** True once the probe has timed out and `takeSilentProbers` has returned the probers that didn't respond. */
   over: boolean;
 }
 
@@ -123,7 +123,7 @@ export class PeerSuspicion {
     return this.#heardMs;
   }
 
-  /** True if the peer's last response was a rejection of this node. */
+  /** True if the peer rejected this node's most recent handshake. */
   get rejects(): boolean {
     return this.#rejects;
   }

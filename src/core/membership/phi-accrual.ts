@@ -49,7 +49,7 @@ export class PhiAccrual {
     this.#deviationMsMin = deviationMsMin;
     this.#deviationMsMax = Math.max(deviationMsMin, deviationMsMax ?? Number.POSITIVE_INFINITY);
     this.#heardMs = nowMs;
-    // Like Akka, start with two artificial samples, 25% below and above the interval.
+    // Like Akka, start with two artificial samples, at 75% and 125% of the configured interval.
     this.#add(intervalMs * 0.75);
     this.#add(intervalMs * 1.25);
   }

@@ -19,8 +19,9 @@ export interface StorageFormats {
 export const firstFormat = 1;
 
 /**
- * Returns the format that a node tries to switch the cluster to. An optional format is adopted only if some node needs it or
- * already has it, and every member can read it. A cluster that uses no new features can therefore always be downgraded.
+ * Returns the format that this node should try to switch the cluster to. An optional format is adopted only if every member can
+ * read it, and some node either needs it or has already upgraded its store to it. A cluster that uses no new features can therefore
+ * always be downgraded.
  *
  * `holds` is the format of this node's store. `othersRead` lists the newest format that each other member can read, with
  * `undefined` for a member that is down.

@@ -4,7 +4,7 @@
  * a node that joins or leaves affects only the nodes near it.
  */
 
-/** Returns `watchedMax` peers in sorted order, or all peers if there are at most 2 * `watchedMax` members. */
+/** Returns the peers to monitor, sorted: `watchedMax` of them, or all of them if there are at most 2 * `watchedMax` members. */
 export function watchedSubset(
   self: string,
   members: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * The Paxos proposer's state for one ballot. After collecting promises, it proposes the accepted map with the highest ballot,
- * because that map may already have been chosen. It proposes its own map only if no voter has accepted one.
+ * The Paxos proposer's state for one ballot. After collecting promises, the proposer picks the map that was accepted with the
+ * highest ballot, because that map may already have been chosen. It proposes its own map only if no voter has accepted one.
  */
 
 import type { NodeId } from '../../identity.ts';

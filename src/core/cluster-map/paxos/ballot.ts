@@ -8,7 +8,7 @@ import { assert } from '../../assert.ts';
 import type { NodeId } from '../../identity.ts';
 import { memberCountMax } from '../../layout/layout.ts';
 
-/** The number of member indexes. It is twice the member limit, because a change includes both joining and leaving nodes. */
+/** How many member indexes a ballot can encode. It's twice the member limit, to fit both joining and leaving nodes. */
 const places = 2 * memberCountMax;
 const stores = 2 ** 16;
 const ballotsPerRound = places * stores;

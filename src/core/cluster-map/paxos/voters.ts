@@ -38,7 +38,10 @@ export function electorateOf(
   return { voters, needed: Math.max(voters.length, quorumOf(members.length)) };
 }
 
-/** Returns the voters for a recovery (`recovered-map.ts`). Every surviving member must agree, and may vote with any store. */
+/**
+ * Returns the voters for a recovery (`recovered-map.ts`). All survivors must agree. A survivor may vote even if its store was
+ * replaced.
+ */
 export function survivorsOf(
   present: Pick<ClusterMap, 'present' | 'change'>,
   lost: readonly NodeId[],
