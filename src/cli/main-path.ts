@@ -1,4 +1,4 @@
-/** The entry point for spawning a node process. */
+/** The script to run when starting a Kindred node as a child process. */
 
 import { join } from 'node:path';
 import { packageFolder } from '../config/package-folder.ts';

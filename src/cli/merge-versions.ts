@@ -1,4 +1,4 @@
-/** Rules that choose or merge siblings without prompting. */
+/** Strategies for resolving siblings without prompting the user. */
 
 import { compareDots } from '../core/causality/clocks.ts';
 import { replicaId } from '../core/identity.ts';

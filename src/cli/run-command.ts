@@ -52,7 +52,7 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
     if (this.flags.json !== true) this.terminal.err(`${text}\n`);
   }
 
-  /** Makes the first Ctrl-C abort the returned signal. A second one ends the process as usual. */
+  /** Returns a signal that is aborted on the first Ctrl-C. A second Ctrl-C terminates the process as usual. */
   catchInterrupt(): AbortSignal {
     const controller = new AbortController();
     this.#handleInterrupt(() => controller.abort());

@@ -69,7 +69,7 @@ export function readConfigFile(file: ConfigFile): FileFields {
     throw new ConfigError(cause === undefined ? problems : [cause]);
   }
   const input = toValue(name, () => document.toJS({ maxAliasCount: 100 }));
-  // A failed template or an interrupted copy leaves an empty file. Treating it as "all defaults" would start a new, empty cluster.
+  // An empty file may result from a templating error or an interrupted copy. Using the defaults would start a new, empty cluster.
   if (input === null || input === undefined) {
     throw new ConfigError([
       `${name}: has no fields, so it may not have been written completely. To use only the defaults, omit the file or write {}`,
@@ -93,12 +93,12 @@ export function readConfigFile(file: ConfigFile): FileFields {
 }
 
 function errorText({ code, message }: YAMLParseError): string {
-  // The parser's message refers to its own API.
+  // Replace the parser's message, which mentions its own API and would confuse users.
   if (code === 'MULTIPLE_DOCS') return 'contains several documents separated by ---: put all fields into one';
   return message.split(':\n')[0] ?? message;
 }
 
-/** Looks for tabs and invisible characters, which the parser reports only through confusing follow-on errors. */
+/** Looks for tabs and invisible characters. The parser's own errors for these characters are confusing. */
 export function invisibleCause(name: string, text: string): string | undefined {
   for (const [index, line] of text.split('\n').entries()) {
     const at = `${name}:${index + 1}`;

@@ -88,7 +88,7 @@ function checkLowerBounds(config: Config, raw: RawConfig, problems: Problem[]): 
   }
 }
 
-/** The allowance for message overhead around a value or record. */
+/** The extra bytes reserved for the rest of a message that carries a value or record. */
 const envelopeBytes = 64 * 1024;
 
 function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): LowerBound[] {
@@ -191,7 +191,7 @@ function checkJwt(jwt: RawConfig['access']['jwt'], problems: Problem[]): void {
   }
 }
 
-/** An attacker who can change the keys in transit can forge any token, so plain HTTP is allowed only on the loopback interface. */
+/** Allow plain HTTP only on loopback, because an attacker who tampers with the JWT keys in transit could forge any token. */
 const secureUrl = /^(https:\/\/|http:\/\/(127\.0\.0\.1|\[::1\]|localhost)[:/])/i;
 
 function checkSeeds(config: Config, problems: Problem[]): void {

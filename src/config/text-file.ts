@@ -6,7 +6,7 @@ import { encodingOf } from './text-encoding.ts';
 /** A bundle of all public certificate authorities is about 250 KiB. */
 const bytesMax = 4 * 1024 * 1024;
 
-/** Reads a file or a pipe, and stops as soon as it exceeds the size limit. Throws an error that names the file. */
+/** Reads a file or pipe. Stops reading as soon as the size limit is exceeded. Any error includes the file name. */
 export function readTextFile(path: string): string {
   const bytes = Buffer.allocUnsafe(bytesMax + 1);
   const file = openSync(path, 'r');

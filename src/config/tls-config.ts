@@ -44,7 +44,7 @@ export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
   return problems;
 }
 
-/** Returns the ports that accept plaintext from other machines. */
+/** Returns the ports that accept unencrypted connections from other machines. */
 export function plainPorts({ listen, tls }: Pick<Config, 'listen' | 'tls'>): readonly string[] {
   if (isLoopback(listen.host)) return [];
   return [...(tls.clients === 'required' ? [] : ['client']), ...(tls.peers === 'required' ? [] : ['peer'])];

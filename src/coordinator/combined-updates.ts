@@ -104,7 +104,7 @@ export class CombinedUpdates {
         joined = others.filter((update) => update.made !== undefined);
         this.#follow(operation, others, queued);
         if (outcome.kind !== 'written' || made[0] === undefined) return queued;
-        // Return the value that the first update produced, without the effects of the other updates in the batch.
+        // Respond with the value right after this update was applied, excluding the later updates in the batch.
         return { outcome: { ...outcome, record: withState(outcome.record, made[0].state) }, stored };
       },
     };
@@ -120,7 +120,7 @@ export class CombinedUpdates {
       for (const update of joined) this.#end(update).reject(error);
       throw error;
     } finally {
-      // The update may have failed before it was applied, in which case no disk write will advance the queue.
+      // Advance the queue here. If the update failed before it was applied, there is no disk write to trigger the next batch.
       const key = this.#keys.get(name);
       if (key !== undefined) this.#goOn(key);
     }
@@ -210,7 +210,7 @@ export class CombinedUpdates {
   }
 }
 
-/** Returns whether one write can satisfy both requests. */
+/** Returns whether the two updates can be combined into one write. */
 function areAlike(first: UpdateOperation, other: UpdateOperation): boolean {
   return (
     first.bucket === other.bucket &&

@@ -50,7 +50,7 @@ export async function forwardWrite(
   return { kind: 'not-forwarded', failures };
 }
 
-/** Returns the error for a write that every replica rejected or never received. */
+/** Returns the error for a write that no replica processed, because each one either rejected it or never received it. */
 export function notForwarded(failures: readonly ReplicaFailure[], required: number): OperationError {
   if (failures.some((failure) => failure.reason === 'overloaded')) {
     const problem = 'the replicas of the key are overloaded';

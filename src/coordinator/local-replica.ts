@@ -110,7 +110,7 @@ export class LocalReplica implements ReplicaClient {
     }
     const response = this.#inTime(timeoutMs, done);
     const { origin, sync, receiverMark } = options;
-    // A local hint was originally addressed to a replica that this node has replaced. Like a hint from a peer, it may be outdated.
+    // This node delivers a hint to itself if it has replaced the hint's target replica. Like any other hint, it may be outdated.
     if (origin === 'hint' && this.#isOutdated(recordKey, record, receiverMark ?? 0)) {
       response({ kind: 'failed', reason: 'outdated' });
       return;

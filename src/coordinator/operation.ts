@@ -47,7 +47,7 @@ export interface WriteOperation {
   readonly deadlineMs: number;
   /** Encodes the write as `kindred.v1.Operation`, for forwarding to a replica. */
   readonly encodeForwarded: () => Uint8Array;
-  /** The sender's map version, if the write was forwarded here. A write is never forwarded twice under the same map version. */
+  /** The sender's map version, if the write was forwarded here. It can be forwarded again only if the map version differs. */
   readonly forwardedUnder: number | undefined;
 }
 

@@ -37,7 +37,7 @@ export interface RepairOutcome {
    * the local record is corrupt, it is restored from those records, time permitting.
    */
   readonly restorable: boolean;
-  /** True if `restorable` is true and none of those replicas has a record. A write can then discard the corrupt record. */
+  /** True if `restorable` is true and no responding intact replica has a record. A write can then discard the corrupt record. */
   readonly isLost: boolean;
   /** True if the local record includes every version that a quorum of replicas returned. */
   readonly hasQuorum: boolean;
@@ -144,7 +144,7 @@ export class ReadRepair {
       );
       if (result.kind === 'answer') {
         const clock = result.record?.clock ?? emptyClock;
-        // The records may lack the earlier attempt, if the only replica that has it responded too late.
+        // The merged record may be missing the earlier attempt if the read finished before the replica that has it responded.
         const hasAttempt = attempt === undefined || covers(clock, attempt);
         if (hasAttempt && (context === undefined || clockReaches(clock, withKnownEpochs(context, clock))))
           return { ...nothingLearned, hasQuorum: true, attempt };
@@ -205,7 +205,7 @@ function isLostHere(
   return core.failures.some(({ node, reason }) => node === self && reason === 'record-damaged');
 }
 
-/** Returns the writer's context, or `undefined` if catching up with a quorum is sufficient. */
+/** Returns the writer's causal context. If there is none, the local replica only needs to catch up with a quorum. */
 function contextOfIntent(intent: ClientIntent): CausalContext | undefined {
   if ('changes' in intent) return intent.context;
   return intent.causality.kind === 'context' ? intent.causality.context : undefined;

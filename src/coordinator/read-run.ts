@@ -211,8 +211,8 @@ export class ReadRun {
   }
 
   #repair(record: VersionedRecord, nodes: readonly NodeId[]): void {
-    // Don't repair after the deadline. During a long process pause, the replicas may have garbage-collected a tombstone for one of
-    // this record's versions. Sending the record would then resurrect that version (ADR 16).
+    // Don't repair after the deadline. If this process was paused for a long time, the replicas may have garbage-collected the
+    // tombstone for one of this record's versions. Sending the record would then resurrect that version (ADR 16).
     if (this.#deps.env.clock.monotonicMs() > this.#options.deadlineMs) {
       for (const node of nodes) this.#core.failed(node, 'timed-out');
       return;

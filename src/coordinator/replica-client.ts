@@ -70,7 +70,7 @@ export type KeepResponse = HintOutcome | FailedCall;
 
 export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Array } | FailedCall;
 
-/** `placedBy` is the map version that the caller used to find the replicas. A replica on another version rejects the call. */
+/** `placedBy` is the map version that the caller used to find the replicas. A replica rejects the call if its version differs. */
 export interface ReplicaClient {
   readonly node: NodeId;
   read(
@@ -115,7 +115,7 @@ export interface ReplicaClient {
 
 /** The interface through which the local replica creates new versions. */
 export interface CoordinatingReplica {
-  /** Returns a number that changes each time the record is found to be corrupt. A peer's copy may replace a corrupt record. */
+  /** Returns a number that changes whenever the record is found to be corrupt and may therefore be replaced by a peer's copy. */
   corruptionOf(recordKey: Uint8Array): number;
   /** Returns `undefined` if `coordinate` can be called now. Otherwise, await the returned promise and call this again. */
   prepare(): Promise<void> | undefined;

@@ -31,7 +31,7 @@ import {
   type Placed,
 } from './replica-client.ts';
 
-/** The destinations and requirements of a write. The coordinator makes a new plan for each cluster map. */
+/** Where to send a write, and which acknowledgments it needs. The coordinator makes a new plan if the cluster map changes. */
 export interface WritePlan {
   readonly placed: Placed;
   readonly groups: readonly ResponseGroup[];
@@ -69,7 +69,7 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
   readonly repairs: Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
   /** The writes that are waiting for the local disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
-  /** The writes that are still undecided. */
+  /** Tracks the deadlines of the writes that haven't succeeded or failed yet. */
   readonly deadlines: Deadlines<ReplicatedWrite>;
 }
 
@@ -98,9 +98,9 @@ type State =
   /** The caller timed out before the version was stored locally. If the version was created, it is still replicated. */
   | 'overdue';
 
-/** The maximum number of times that `#storeAgain` tries to store the write if the local record keeps turning up corrupt. */
+/** The maximum number of attempts that `#storeAgain` makes if the local record is repeatedly found to be corrupt. */
 const storeAgainTries = 4;
-/** The minimum timeout for the other replicas to store a record, even if the caller's deadline is sooner. */
+/** The minimum timeout for sending a record to the other replicas. It applies even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
 
 /** Failures that a hint can fix. If a replica has a corrupt record or rejected the write, it needs a repair instead. */
@@ -115,7 +115,7 @@ export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailur
 const notSynced = { origin: 'write', sync: false } as const;
 const ignored = (): void => {};
 
-/** Every put creates an instance, so sets and lists are allocated only when a replica misses the write. */
+/** One instance is created per put. To reduce allocations, its sets and lists are created only when a replica misses the write. */
 export class ReplicatedWrite {
   readonly #deps: ReplicatedWriteDependencies;
   readonly #operation: WriteOperation;
@@ -216,7 +216,7 @@ export class ReplicatedWrite {
     this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
   }
 
-  /** Rejects with a client-facing error. It first waits for the record that caused the rejection to reach the disk. */
+  /** Waits until the record that caused the rejection is on disk, then rejects with a client-facing error. */
   async #reject(
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
@@ -261,7 +261,7 @@ export class ReplicatedWrite {
     const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
     this.#sent = { core, timeoutMs };
-    // If this node is no longer a replica, its own fsynced copy will be discarded, so the current replicas must fsync instead.
+    // If this node is no longer a replica, it will discard the record that it fsynced, so the current replicas must fsync instead.
     const sync = syncedOnly || (this.#sync && !replicas.includes(self));
     const merge = { origin: 'write', sync } as const;
     for (const node of replicas) {
@@ -328,7 +328,7 @@ export class ReplicatedWrite {
   #resend(): void {
     this.#plan = this.#deps.replan(this.#operation);
     const core = this.#send(this.#made as MadeVersion);
-    // If this node has already stored the version, its acknowledgment also counts under the new map.
+    // If this node has already stored the version, count its acknowledgment again, because resending resets the count.
     if (this.#state !== 'counting') return;
     core.acknowledged(this.#deps.self, this.#sync);
     this.#decide(core);
@@ -342,7 +342,7 @@ export class ReplicatedWrite {
     const { replica, repairs, self } = this.#deps;
     const { bucket, recordKey } = this.#operation;
     this.#corruption = replica.corruptionOf(recordKey);
-    // A retry hasn't sent the version yet, because it first had to wait for the original attempt's disk write.
+    // If the write is a retry, the version hasn't been sent yet, because the original attempt had to reach the disk first.
     const core = this.#sent?.core ?? this.#send(version);
     this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
@@ -365,7 +365,7 @@ export class ReplicatedWrite {
     if (this.#state === 'decided' || core !== this.#sent?.core) return;
     const step = core.step();
     if (step.kind === 'wait') {
-      // A response may arrive synchronously and decide the write.
+      // A fallback node may respond synchronously, so the write may succeed or fail during this loop.
       for (const fallbackNode of core.fallbackNodes()) this.#sendToFallback(core, fallbackNode);
       return;
     }
@@ -436,12 +436,12 @@ export class ReplicatedWrite {
         this.#fallbackTargets?.delete(target);
       }
       this.#decide(core);
-      // If the fallback node failed, store the hint locally. The hint is harmless if the replica turns out to have the record.
+      // If the fallback node failed, store the hint locally. This is harmless even if the replica did receive the write.
       if (response.kind !== 'stored') this.#missed(target);
     });
   }
 
-  /** Schedules the repair of a corrupt replica. A repair reads from disk, so it must wait until the write is stored locally. */
+  /** Schedules a repair after a replica reports corruption. Repairs read from disk, so the write must be stored locally first. */
   #corrupt(): void {
     const { bucket, recordKey } = this.#operation;
     if (this.#state === 'counting' || this.#state === 'decided') this.#deps.repairs.later(bucket, recordKey);

@@ -88,8 +88,8 @@ export function callFailure(
   const { code, message, proxy } = error;
   const detail = detailOf(error.status);
   if (detail !== undefined) return detailed(message, code, detail, call.endpoint, error);
-  // Detect a request that gRPC rejected as too large before the node saw it. An oversized response causes the same error, but its
-  // message then names this client's own size limit.
+  // Detect a request that gRPC rejected as too large before the node saw it. An oversized response causes the same error, but in
+  // that case the message mentions this client's own size limit.
   const tooLarge =
     code === 'RESOURCE_EXHAUSTED' &&
     /^Received message (larger than max|that decompresses to a size larger than)/.test(message) &&

@@ -45,7 +45,7 @@ export interface LoadResult {
   readonly failures: Readonly<Record<string, number>>;
 }
 
-/** Latencies in milliseconds, recorded as microseconds with three significant digits. */
+/** A latency histogram. Its API uses milliseconds, but it stores microseconds with three significant digits. */
 export class LatencyHistogram {
   readonly #micros = createHistogram();
   maxMs = 0;

@@ -351,7 +351,7 @@ export function writeOptionsOf(flags: WriteFlags): WriteOptions {
   });
 }
 
-/** Returns the context that a write supersedes, or its blind write mode. */
+/** Returns the write's causal context (`--context`) or its blind write mode (`--blind`). */
 export function causalityOf(flags: {
   readonly context?: string;
   readonly blind?: string;

@@ -1,4 +1,4 @@
-/** Streams that survive a node failure by resuming after their last message, on another endpoint or after a restart. */
+/** Streams that survive a node failure. They resume where they left off, on another node or on the same node once it restarts. */
 
 import { reconnecting } from '../../../clients/typescript/src/reconnect.ts';
 import { KeyValueServiceDefinition, type ScanRequest, type ScanResponse } from '../../gen/kindred/v1/kv.ts';

@@ -27,7 +27,7 @@ function fileSource(path: string): TokenSource {
   const read = (): string => validToken(readTextFile(path), path);
   const versionNow = (): string => {
     const stats = statSync(path);
-    // A pipe can be read only once.
+    // A pipe can be read only once, so always report it as unchanged.
     return stats.isFile() ? `${stats.ino} ${stats.size} ${stats.ctimeMs}` : 'pipe';
   };
   let version = versionNow();

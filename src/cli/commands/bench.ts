@@ -82,7 +82,7 @@ async function bench(run: CommandRun<BenchFlags>): Promise<number> {
   const results: LoadResult[] = [];
   for (const operation of operations) {
     const readOptions = operation === 'get' ? readOptionsOf(strength) : ReadOptions.create();
-    // Omit the request ID, or all puts would be treated as retries of one write.
+    // Omit the request ID. Otherwise, every put would be treated as a retry of the same write.
     const writeOptions =
       operation === 'put'
         ? { ...writeOptionsOf(strength), requestId: new Uint8Array() }

@@ -15,7 +15,7 @@ export function addCompletionCommand(program: Command, { terminal }: CommandCont
 /** Removes `readonly` from the script, because bash would report errors when the user sources ~/.bashrc again. */
 function completionScript(shell: string): string {
   let text = '';
-  // The library can only print the script, so capture its output.
+  // The library prints the script instead of returning it, so capture the output.
   const { log } = console;
   console.log = (line: string) => {
     text += `${line}\n`;

@@ -49,7 +49,7 @@ interface ExportState extends RecordSum {
   readonly warnings?: Readonly<Partial<Record<Omission | Loss, number>>>;
 }
 
-/** A batch of output lines, and the state of the export after them. */
+/** A batch of output lines, and the state of the export once those lines have been written. */
 interface ExportPart {
   readonly lines: readonly string[];
   readonly changes: Partial<ExportState>;
@@ -229,7 +229,7 @@ function reportEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warni
 
 async function printResumeCommand(state: ExportState, flags: ExportFlags, terminal: Terminal): Promise<void> {
   if (state.token === '') {
-    // Nothing was exported yet. Remove the file so that the same command can run again.
+    // Nothing has been exported yet. Remove the file so that the user can rerun the same command.
     if (flags.output !== undefined) await rm(flags.output);
     return;
   }

@@ -103,7 +103,7 @@ async function printGet(
   if (flags.verbose !== true) return;
   if (state === 'found' && version !== undefined) {
     const value = version.body?.$case === 'value' ? version.body.value : undefined;
-    // A piped value has no trailing newline. Write one to standard error, in case both streams are redirected to the same file.
+    // A piped value has no trailing newline. Write a newline to standard error, in case both streams go to the same file.
     const isRaw = value !== undefined && !terminal.outIsTerminal && encodingOf(flags) === 'text';
     if (isRaw && value.data.at(-1) !== 0x0a) terminal.err('\n');
     if (value?.contentType) terminal.err(`type     ${value.contentType}\n`);

@@ -335,7 +335,7 @@ async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty
     if (result.error !== undefined) throw new UsageError(`${editor}: ${result.error.message}`);
     if (result.status !== 0) return reject(`${editor} exited with ${result.status ?? result.signal}`);
     if (!existsSync(path)) return reject(`${editor} removed the file`);
-    // Some editors put a byte order mark before the first marker, or save the file in the system's default encoding.
+    // Some editors add a byte order mark at the start of the file, or save the file in an encoding other than UTF-8.
     const text = decodeText(readFileSync(path))?.replace(/^\ufeff/, '');
     if (text === undefined) return reject('the result is not valid UTF-8: set your editor to save as UTF-8');
     if (hasConflictMarkers(text, texts))

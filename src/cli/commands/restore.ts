@@ -129,8 +129,8 @@ async function prepare(
   const planned = await planBuckets(client, manifest, names, flags.into);
   // With --into, the user has chosen the target bucket deliberately.
   if (flags.into === undefined) for (const one of planned) rejectOtherPolicy(one, directory, flags);
-  // Skip the revisions that the source cluster used. Do this before creating the buckets, because clients may take locks as soon as
-  // a bucket exists.
+  // Advance the revision counter past the revisions that the source cluster used. Do this before creating the buckets, because
+  // clients may acquire locks as soon as a bucket exists.
   const linearizable = planned.find(({ settings }) => settings['conflict_policy'] === 'linearizable');
   if (linearizable !== undefined && !(await advanceRevisions(client, manifest, linearizable.name)))
     note(

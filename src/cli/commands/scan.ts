@@ -163,7 +163,7 @@ class RowLines {
 
   #line({ key, result }: ScanRow): string {
     const { group = noBytes, groupKey = noBytes, key: plainKey = noBytes } = key ?? {};
-    // Without --group, print a grouped key after its group, so that it can't be mistaken for an ungrouped key.
+    // Without --group, prefix each grouped key with its group, so that it can't be mistaken for an ungrouped key.
     const names =
       this.#flags.groups === true
         ? [group]

@@ -258,7 +258,7 @@ function logFatal(log: Logger, error: Error, what: string, exitCode: number, adv
   log.debug({ error }, 'stack trace of the failure');
 }
 
-/** Returns advice for a failure to listen, or an empty string for any other error. */
+/** Returns advice if the node failed to listen on a port, or an empty string for any other error. */
 export function startAdvice(error: Error, config: Config): string {
   if (exitCodeOf(error) !== SERVER_EXIT.portInUse) return '';
   const own = config.members.find((member) => member.id === config.node);

@@ -162,7 +162,7 @@ async function deleteKeys(run: CommandRun<RangeDeletionFlags>, keyText: string |
   return printWritten(run, key, response);
 }
 
-/** Sends a write with failover. An attempt is marked as a retry if another node was tried, or if the user gave the request ID. */
+/** Sends a write with failover. Sets the retry flag after a failover, and whenever the user supplied the request ID. */
 export function sendWrite<Response>(
   run: CommandRun<WriteFlags>,
   options: WriteOptions,

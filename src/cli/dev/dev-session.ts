@@ -178,7 +178,7 @@ class DevSession {
         await this.startNode(id);
         started.push(id);
       } else {
-        // Most likely the user started this node by hand, and it is still running.
+        // The port is probably busy because the user started this node manually and it is still running.
         this.cluster.remove(id);
         notes.push(
           `${id} was not started, because port ${busy.port} is in use. When the port is free, type: start ${id}`,
@@ -251,7 +251,7 @@ class DevSession {
   }
 
   private afterDeath(id: string, exitCode: number | undefined): string {
-    // Only unexpected exits get here, so the node wasn't stopped by a prompt command.
+    // This method is called only for unexpected exits, so the user didn't stop the node from the prompt.
     if (exitCode === SERVER_EXIT.ok) return 'it was removed from the cluster, or stopped by a signal';
     if (!this.takesCommands) return 'it is not restarted automatically';
     const again = `to restart it, type: start ${id}`;
@@ -318,7 +318,7 @@ class DevSession {
     const lines = createInterface({ input: this.terminal.stdin });
     // Stop reading if the terminal goes away.
     this.terminal.stdin.on('error', () => lines.close());
-    // Lines run in order, so a script can write a key, kill a node and read the key.
+    // Run commands one at a time, so that a script can write a key, kill a node and then read the key.
     let previous = Promise.resolve();
     lines.on('line', (line) => {
       previous = previous.then(() => this.command(line)).catch((error: Error) => this.failed(error));

@@ -12,7 +12,7 @@ const STEP = 100;
 /** The maximum number of nodes. It keeps the client, peer and HTTP port ranges from overlapping. */
 export const NODES_MAX = 50;
 
-/** `n1` gets base, base + 100 and base + 200. Each later node's ports are one higher. */
+/** Assigns the client, peer and HTTP ports. `n1` gets base, base + 100 and base + 200. `n2` adds 1 to each, and so on. */
 export function planPorts(count: number, base: number): NodePorts[] {
   return Array.from({ length: count }, (_, index) => portsOf(`n${index + 1}`, base));
 }

@@ -55,7 +55,7 @@ export async function readStoredNode(
       await engine.close();
     }
   } catch (error) {
-    // The node hits the same error when it starts, and reports it with advice.
+    // Ignore these errors here. The node will hit the same error when it starts, and will explain how to fix it.
     if (error instanceof EngineError || error instanceof IdentityError) return undefined;
     throw error;
   }

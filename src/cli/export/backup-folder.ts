@@ -38,7 +38,7 @@ export interface BackupManifest {
   readonly finished: string | null;
   /** The output of `kindred cluster export`. */
   readonly configuration: { readonly buckets: readonly BucketSettings[] };
-  /** The cluster map version. It is fetched after `configuration`, so it is at least the version that `configuration` came from. */
+  /** The cluster map version. It is fetched after `configuration`, so it is never older than that configuration. */
   readonly mapNumber?: number;
   /**
    * A revision that the source cluster had reached at the time of the backup. A restore makes the target cluster assign higher

@@ -53,7 +53,7 @@ export async function openBackup(
   const cluster = configuration.cluster.id;
   if (found === undefined) {
     await mkdir(directory, { recursive: true });
-    // A run that was killed while it wrote its first manifest leaves only the temporary file.
+    // Allow a leftover temporary file, which remains if an earlier backup was killed while writing its first manifest.
     if ((await readdir(directory)).some((name) => name !== 'backup.json.new'))
       throw new UsageError(
         `${directory} is not empty and does not contain a backup: choose another directory`,
@@ -94,8 +94,8 @@ export async function openBackup(
 }
 
 /**
- * Carries over an interrupted backup's progress where it is still valid. `obsolete` lists the files of the buckets that must be
- * backed up again from the start.
+ * Returns the buckets to back up, keeping an interrupted backup's progress if it is still valid. `obsolete` lists the files of the
+ * buckets that must be backed up again from the start.
  */
 function bucketsToSave(
   found: BackupManifest | undefined,
@@ -191,7 +191,7 @@ async function writeFile(
     }
   } catch (error) {
     if (!(error instanceof CallFailure)) throw error;
-    // The bucket and all its keys were deleted after the backup started.
+    // If the bucket was deleted after the backup started, there are no more keys to save.
     isDone = error.reason === 'BUCKET_UNKNOWN' && !isOutdated(error, mapNumber);
     if (isDone)
       note(

@@ -35,7 +35,7 @@ const wireType = 7;
 /** The gRPC status code UNAUTHENTICATED. */
 const unauthenticated = 16;
 
-/** A dead machine neither refuses nor closes connections, so only a timeout can detect the failure. */
+/** If a machine dies, its connections just hang, so only a timeout can detect the failure. */
 const defaultTimeouts = { timeoutMs: 10_000, keepaliveMs: 10_000 };
 
 const { export: exportMethod, import: importMethod } = ExportServiceDefinition.methods;
@@ -96,7 +96,7 @@ export class ExportNode {
     this.#client = client.withTimeouts(timeouts);
   }
 
-  /** Connects before a write stream is opened. */
+  /** Connects to the node. Call this before opening a stream that writes data. */
   connect(stop: AbortSignal): Promise<void> {
     return this.#client.connect(this.endpoint, stop).catch(rethrowAsUnknown);
   }
@@ -186,7 +186,7 @@ function partOf(bytes: Uint8Array): ExportedPart {
   return { ...ExportResponse.decode(Buffer.concat(others)), records };
 }
 
-/** Decodes a PipelineResponse, but skips the response to a successful put, which an import doesn't need. */
+/** Decodes a PipelineResponse. Skips decoding the responses to successful puts, because an import doesn't need them. */
 function resultsOf(bytes: Uint8Array): PipelineResponse {
   const reader = new BinaryReader(bytes);
   const results: OperationResult[] = [];
@@ -198,8 +198,8 @@ function resultsOf(bytes: Uint8Array): PipelineResponse {
     }
     const length = reader.uint32();
     const start = reader.pos;
-    // Detect a successful put from its field order: the ID comes first, directly followed by the put response. A failure has a
-    // status between the two, and an ID of 0 isn't encoded at all.
+    // In a successful put, the ID field is directly followed by the put response. In a failure, a status field comes between the
+    // two. An ID of 0 isn't encoded at all.
     const id = length > 0 && reader.uint32() === idTag ? reader.uint32() : undefined;
     const isPut = id !== undefined && bytes[reader.pos] === putTag;
     reader.pos = start + length;

@@ -56,7 +56,7 @@ const chunkRecordsMax = 500;
 const chunkBytes = 512 * 1024;
 /** The size of the pieces in which a large record is sent. A record up to this size is sent whole. */
 const pieceBytes = 3 * 1024 * 1024;
-/** The maximum number of unacknowledged messages. With two, the node processes one while the next is in flight. */
+/** The maximum number of unacknowledged messages. A limit of two lets the node process one message while the next is in flight. */
 const outstandingMax = 2;
 const failuresShownMax = 10;
 
@@ -148,7 +148,7 @@ export class ImportRun {
     const { unanswered } = sending;
     try {
       await node.connect(this.#over);
-      // Other nodes may have taken all the chunks while this one was connecting.
+      // Streams to other nodes may have taken all the remaining chunks while this stream was connecting.
       if (this.#waiting.length === 0 || this.#over.aborted) return undefined;
       for await (const response of node.import(this.#messages(sending), signal)) {
         const sent = unanswered.shift() as SentMessage;

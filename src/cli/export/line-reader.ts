@@ -1,4 +1,4 @@
-/** Reads lines from files and pipes. The input may be compressed, and in UTF-8 or in the UTF-16 that PowerShell writes. */
+/** Reads lines from files and pipes. Supports compressed input, and both UTF-8 and UTF-16 (which PowerShell writes). */
 
 import { createReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
@@ -6,7 +6,7 @@ import { createGunzip } from 'node:zlib';
 import { encodingOf } from '../../config/text-encoding.ts';
 import { UsageError } from '../output/terminal.ts';
 
-/** The maximum line length. It fits the largest possible record (four times 8 MiB), even after base64 encoding. */
+/** The maximum line length. It is enough for the largest possible record (4 * 8 MiB), even after base64 encoding. */
 const lineBytesMax = 128 * 1024 * 1024;
 const lineFeed = 10;
 const carriageReturn = 13;
@@ -28,7 +28,7 @@ export async function* linesOf(input: Readable, name: string): AsyncGenerator<st
   }
 }
 
-/** Throws a system error as a UsageError that names the input, and any other error unchanged. */
+/** Wraps a system error in a UsageError that names the input. Rethrows any other error unchanged. */
 export function rethrowUnreadable(error: unknown, name: string): never {
   const { code, message } = error as NodeJS.ErrnoException;
   if (code === undefined) throw error;

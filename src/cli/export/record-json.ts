@@ -35,7 +35,7 @@ export function recordLine(bytes: Uint8Array): string {
   return toJsonString(schema, record);
 }
 
-/** Encodes the record on one line of an export. If given, `bucket` overrides the record's bucket. Throws if the line is invalid. */
+/** Converts a line of an export to an encoded record. `bucket`, if set, overrides the record's bucket. Throws on invalid input. */
 export function recordBytes(line: string, bucket: string | undefined): Uint8Array {
   const record = fromJsonString(schema, line) as JsonRecord;
   if (bucket !== undefined && record.key !== undefined) record.key.bucket = bucket;

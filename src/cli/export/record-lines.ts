@@ -48,10 +48,10 @@ export class IncompleteExport extends Error {
   override readonly name = 'IncompleteExport';
 }
 
-/** Matches the first and the last line of an export. */
+/** Matches the header or trailer line of an export. */
 const framePattern = /^\s*\{\s*"(kindredExport|end)"\s*:/;
 
-/** Checks, line by line, that a file consists of complete exports. */
+/** Validates a file line by line, checking that every export in it is complete. */
 export class ExportCheck {
   #sum = noRecords;
   /** The line number at which the current export starts, or 0 between exports. */

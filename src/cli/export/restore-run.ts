@@ -54,8 +54,8 @@ export async function createBucket(client: ClusterClient, { name, settings }: Pl
 }
 
 /**
- * Makes the cluster skip the revisions and fencing tokens that the source cluster had used. Resolves with false if the node's
- * release doesn't support this. Throws CallFailure.
+ * Ensures that new revisions and fencing tokens are higher than those that the source cluster issued. Resolves with false if the
+ * node's release doesn't support this. Throws CallFailure.
  */
 export async function advanceRevisions(
   client: ClusterClient,

@@ -159,7 +159,7 @@ export class BulkWriter {
     this.#lastOfKey.set(name, write);
   }
 
-  /** Starts sending the queued writes, and waits until the queue has room for another message's worth of writes. */
+  /** Starts sending the queued writes, and waits until the queue has room for another full batch. */
   async flush(): Promise<void> {
     this.#change.announce();
     const hasRoom = (): boolean =>
@@ -197,7 +197,7 @@ export class BulkWriter {
     }
   }
 
-  /** Sends writes on one stream until it ends. Returns the failure if it is worth retrying on another stream. */
+  /** Sends writes on one stream until the stream ends. If it ends with a retryable failure, returns that failure. */
   async #stream(endpoint: string): Promise<CallFailure | undefined> {
     const node = new ExportNode(this.#client, endpoint);
     const sent = new RenewedMap<number, Write>();

@@ -1,4 +1,4 @@
-/** Reads CSV and TSV as spreadsheets, PowerShell and databases write them. Papa Parse splits the text into cells. */
+/** Reads CSV and TSV files from spreadsheets, PowerShell and databases. Uses Papa Parse to split the text into cells. */
 
 import Papa from 'papaparse';
 import { UsageError } from '../output/terminal.ts';
@@ -62,7 +62,7 @@ class CellSplitter {
     const step = ({ data, errors, meta: { cursor } }: Papa.ParseStepResult<string[][]>): void => {
       const cells = data[0] as string[];
       const last = cells.at(-1) as string;
-      // Splitting at LF and removing the CR here lets one file mix LF and CRLF.
+      // Rows are split at LF and any trailing CR is removed here, so a file can mix LF and CRLF line endings.
       if (last.endsWith('\r') && !/\r"\r?\n?$/.test(text.slice(Math.max(from, cursor - 4), cursor)))
         cells[cells.length - 1] = last.slice(0, -1);
       const { line } = this;
@@ -215,7 +215,7 @@ function findLayout({ name, head, isComplete }: Input, options: CsvOptions, usua
     (delimiter) => {
       const splitter = new CellSplitter(delimiter, lineBreakOf(head), hasQuotes);
       const rows = splitter.split(head, isComplete);
-      // The first row may be longer than the sample.
+      // If the sample ends in the middle of the first row, use that partial row.
       const all = rows.length > 0 ? rows : splitter.split('', true);
       return {
         delimiter,

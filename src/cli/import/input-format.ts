@@ -128,7 +128,7 @@ export async function readRows(
   }
 }
 
-/** Objects that span several lines can't be split at line breaks. */
+/** Reads a sequence of JSON objects. The input is read line by line unless the first object spans several lines. */
 function sequence(input: Input, makeRow: RowMaker): RowBatches {
   return /^\s*\{[ \t]*[\r\n]/.test(input.head)
     ? jsonDocuments(input, { kind: 'sequence' }, makeRow)

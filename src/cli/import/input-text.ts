@@ -14,7 +14,7 @@ export interface Input {
   readonly head: string;
   /** True if `head` is the entire text. */
   readonly isComplete: boolean;
-  /** The entire text, including `head`. It can be iterated once, and throws UsageError. */
+  /** The entire text, including `head`. It can be iterated only once. Iteration may throw UsageError. */
   readonly chunks: AsyncIterable<string>;
   /** How much of the file has been read, from 0 to 1. Undefined for a pipe. */
   fraction(): number | undefined;

@@ -111,14 +111,14 @@ export async function* jsonDocuments(input: Input, shape: JsonShape, makeRow: Ro
       batch = [];
     }
   } catch (error) {
-    // Import the rows that precede a syntax error, no matter how the input was split into chunks.
+    // Yield the rows that were read before the error, so that the result doesn't depend on where the chunk boundaries fall.
     yield batch;
     throw error;
   }
   yield batch;
 }
 
-/** Moves the reader to the start of each row. */
+/** Yields once per row, with the reader positioned at the start of that row. */
 async function* rowStarts(reader: JsonReader, shape: JsonShape): AsyncGenerator<string, void> {
   while ((await reader.peek()) !== '') {
     if (shape.kind === 'sequence') yield '';

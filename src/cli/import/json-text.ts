@@ -25,7 +25,7 @@ function stringEnd(text: string, start: number): number {
   return -1;
 }
 
-/** Returns the index after the value that starts at `start`, or -1 if the text ends first. */
+/** Returns the index just past the end of the value at `start`, or -1 if the value is incomplete. */
 export function valueEnd(text: string, start: number): number {
   const first = text[start];
   if (first === '"') return stringEnd(text, start);
@@ -82,7 +82,7 @@ export class JsonReader {
   readonly #chunks: AsyncIterator<string>;
   #text = '';
   #at = 0;
-  /** The line of the next character. */
+  /** The line number at the current read position. */
   line = 1;
   chunksRead = 0;
 

@@ -55,7 +55,7 @@ export class RowImport {
   #rows = 0;
   #described = '';
 
-  /** Without a writer, this is a dry run. */
+  /** For a dry run, `writer` is undefined. */
   constructor(writer: BulkWriter | undefined, options: RowImportOptions) {
     this.#writer = writer;
     this.#options = options;
@@ -69,7 +69,7 @@ export class RowImport {
   /** Reads one input to its end, or until the signal is aborted. Some writes may still be in flight. Throws UsageError. */
   async read(input: Input): Promise<void> {
     const { read, note, signal, skip, onProgress } = this.#options;
-    // A DynamoDB export includes empty files.
+    // Skip empty files, which a DynamoDB export may contain.
     if (input.isComplete && input.head.trim() === '') return;
     if (isKindredExport(input.head))
       throw new UsageError(
@@ -87,7 +87,7 @@ export class RowImport {
         }
         if (!('problem' in row) && mapping === undefined) {
           mapping = new RowMapping(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
-          // The fields of etcd's entries are fixed, so there is no point in listing them.
+          // Don't describe the field mapping for etcd, because its entries always have the same fields.
           this.#describe(
             input,
             `${FORMAT_NAMES[format]}${format === 'etcd' ? '' : `; ${mapping.description}`}`,
@@ -110,7 +110,7 @@ export class RowImport {
 
   #write(input: Input, entry: Entry, number: number): void {
     const { group, key, line } = entry;
-    // U+0100 can't occur in Latin-1, so it separates the group from the key unambiguously.
+    // Use U+0100 to separate the group from the key, because it can't occur in a Latin-1 string.
     const name =
       group === undefined
         ? key.toString('latin1')

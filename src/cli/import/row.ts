@@ -1,7 +1,7 @@
 export interface Field {
   /** The content of a string or a CSV cell, or the source text of any other JSON value. */
   readonly text: string;
-  /** `binary`: `text` is base64. `json`: an object or an array. `literal`: a number or a boolean. */
+  /** For `binary`, `text` is base64. `json` means an object or array, and `literal` means a number or boolean. */
   readonly type: 'string' | 'binary' | 'json' | 'literal' | 'null';
 }
 

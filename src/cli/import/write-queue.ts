@@ -23,7 +23,7 @@ export class WriteQueue<Write extends { readonly position: number }> {
     if (this.#block.length === 0 && this.#incoming.length > 0) {
       const writes = this.#incoming;
       const { length } = writes;
-      // A typed array sorts several times faster than objects with a comparison function.
+      // Sorting a typed array is several times faster than sorting objects with a comparison function.
       const order = new Float64Array(length).map((_, at) => (writes[at] as Write).position * length + at);
       this.#block = Array.from(order.sort().reverse(), (sorted) => writes[sorted % length] as Write);
       this.#incoming = [];

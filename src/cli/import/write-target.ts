@@ -29,9 +29,9 @@ export async function writeTarget(
   if (bucket === undefined || topology === undefined) throw new Error('the node sent an empty response');
   const chosen = { overwrite: BlindWrite.BLIND_WRITE_OVERWRITE, keep: BlindWrite.BLIND_WRITE_REJECT };
   const blind = existing === undefined ? bucket.defaultBlindWrite : chosen[existing];
-  // Request IDs increase the nodes' CPU time by about a sixth, so omit them where that is safe. An overwrite needs no ID if the
-  // same replica coordinates all its attempts. The writer reads the key before a retry, and that read always sees the first
-  // attempt.
+  // Request IDs increase the nodes' CPU time by about a sixth, so omit them when it is safe to. An overwrite needs no ID if the
+  // same replica coordinates every attempt. The writer reads the key before it retries, and on that replica the read is guaranteed
+  // to see the first attempt.
   const hasOneCoordinator = client.endpoints.length === 1 && topology.nodes.length <= bucket.replication;
   const hasRequestIds =
     !hasOneCoordinator ||

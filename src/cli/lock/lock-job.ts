@@ -31,7 +31,7 @@ export async function runWhileHeld(
   const graceMs = lease.ttlMs * GRACE;
   const tree = new ProcessTree(process.pid, watchdog.marker);
   let pid: number | undefined;
-  // The watchdog is a backup, so it sends SIGTERM `graceMs / 2` later than this process would. Both send SIGKILL at `killAtMs`.
+  // The watchdog is only a fallback, so it sends SIGTERM `graceMs / 2` after this process would. Both send SIGKILL at `killAtMs`.
   const arm = (killAtMs = lease.expiresAtMs - graceMs): void =>
     watchdog.arm({ pid, terminateAtMs: killAtMs - graceMs / 2, killAtMs });
 
@@ -50,7 +50,7 @@ export async function runWhileHeld(
     arm();
     tree.refresh();
   };
-  // The margin leaves time to stop the job before the lease expires.
+  // Treat the lease as lost `2 * graceMs` before it expires, to leave time to stop the job.
   const isLost = lease.keep(ended.signal, 2 * graceMs, onRenewed).then(async () => {
     if (ended.signal.aborted) return false;
     const killAtMs = Math.min(performance.now() + graceMs, lease.expiresAtMs - graceMs);

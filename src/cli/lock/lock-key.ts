@@ -28,7 +28,7 @@ const transientReasons: readonly string[] = ['NODE_OVERLOADED', 'DISK_FULL', 'ST
  */
 export class LockKey implements LeaseKey<CallFailure> {
   readonly #client: ClusterClient;
-  /** A separate client with a short timeout, for renewals. */
+  /** Lease renewals use this separate client, which has a short timeout. */
   readonly #touches: ClusterClient;
   readonly #key: Key;
   readonly #expiry: { $case: 'ttl'; value: Duration };
@@ -49,7 +49,7 @@ export class LockKey implements LeaseKey<CallFailure> {
     return this.#lastPut.revision ?? 0;
   }
 
-  /** The holder of the lock at the time of the last put. */
+  /** The lock's holder, as reported by the most recent attempt to acquire the lock. */
   get holder(): string {
     const { current } = this.#lastPut;
     const body = current?.state === GetResponse_State.STATE_FOUND ? current.versions[0]?.body : undefined;

@@ -31,7 +31,7 @@ async function stopJob(reason: string): Promise<void> {
     tree.signal('SIGTERM');
     await tree.ended(order.killAtMs - systemMonotonicMs());
     tree.kill();
-    // Report only after stopping the job, because the write can block.
+    // Print the error only after stopping the job, because writing to standard error can block.
     process.stderr.write(`error: ${reason}, so its command was stopped\n`);
   }
   process.exit(0);
@@ -41,7 +41,7 @@ function checkDeadline(): void {
   clearTimeout(timer);
   const leftMs = (order as WatchdogOrder).terminateAtMs - systemMonotonicMs();
   if (leftMs <= 0) void stopJob('kindred lock did not renew the lock in time');
-  // setImmediate lets a renewal that is already in the pipe be read first.
+  // Use setImmediate so that any renewal waiting in the pipe is read before the deadline is checked.
   else timer = setTimeout(() => setImmediate(checkDeadline), Math.min(leftMs, TIMER_MS_MAX));
 }
 

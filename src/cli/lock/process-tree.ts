@@ -73,8 +73,8 @@ export class ProcessTree {
   }
 
   /**
-   * Returns the PIDs of the tree's running processes. Daemons, which run in another session, are excluded unless they were
-   * signaled.
+   * Returns the PIDs of the running processes in the tree. Excludes daemons (processes in another session), unless they have
+   * already been sent a signal.
    */
   remaining(): readonly number[] {
     return this.refresh()

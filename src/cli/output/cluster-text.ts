@@ -135,9 +135,9 @@ function silentText(member: ClusterMember, status: ClusterStatus, flags: Repeate
   return `${member.id} is not responding. If it will never come back: ${clusterCommand(flags, 'cluster', ...words)}\n`;
 }
 
-/** Returns the `kindred cluster` arguments that declare a member lost, or undefined if a replacement node must be started first. */
+/** Returns the `kindred cluster` arguments for declaring a member lost, or undefined if a replacement must be started first. */
 function giveUpWords({ id, state }: ClusterMember, { members, change }: ClusterStatus): string[] | undefined {
-  // The cluster accepts no plans during the cleanup phase, so use `abort --lost`. In that phase, the command doesn't undo the
+  // A new change can't be planned during the cleanup phase, so use `abort --lost`. In that phase, the command doesn't undo the
   // change. It only makes the cluster stop waiting for the node.
   const isLeaving = state === MemberState.MEMBER_STATE_LEAVING;
   if (
@@ -161,7 +161,7 @@ export function progressText(status: ClusterStatus): string {
   const bytes = sum(own.map((one) => one.bytes));
   if (bytes > 0) parts.push(roundBytesText(bytes));
   const takenMs = change === undefined ? undefined : durationMs(change);
-  // The estimate is too noisy during the first 2%.
+  // Don't estimate the remaining time until 2% of the partitions are done, because earlier estimates are too noisy.
   if (
     change?.step === ChangeStep.CHANGE_STEP_COPY &&
     takenMs !== undefined &&

@@ -3,11 +3,11 @@
 import type { MergedValue } from '../../gen/kindred/v1/types.ts';
 import { previewBytes, previewValue, quote, toJsonBytes } from './bytes-text.ts';
 
-/** The type names, as in `kindred update` and the API. */
+/** The type names that `kindred update` and the API use. */
 const numbers = { count: 'count', countUp: 'count_up', atLeast: 'at_least', atMost: 'at_most' } as const;
 const sets = { set: 'set', onceSet: 'once_set' } as const;
 
-/** Returns one line per field, such as `count 3` or `tags set "blue" "red"`. `length` truncates each value. */
+/** Returns one line per field, such as `count 3` or `tags set "blue" "red"`. Each value is truncated to `length`. */
 export function mergedLines(value: MergedValue, length?: number, path: readonly string[] = []): string[] {
   const lines: string[] = [];
   const add = (type: string, text: string): number => {

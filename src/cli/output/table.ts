@@ -60,12 +60,10 @@ function wideTable(head: readonly string[], rows: readonly (readonly string[])[]
     .join('\n')}\n`;
 }
 
-/** The narrowest column in which a sibling is still readable. */
+/** The minimum column width needed to keep a sibling readable. */
 const SIBLING_COLUMNS_MIN = 26;
 
-/**
- * Formats siblings side by side, or stacked if `columns` is too narrow. Values are quoted so that they can't control the terminal.
- */
+/** Formats siblings side by side, or stacked if the terminal is too narrow. Quotes values to prevent escape sequence injection. */
 export function siblingTable(
   versions: readonly Version[],
   { columns, outIsTerminal }: Pick<Terminal, 'columns' | 'outIsTerminal'>,
@@ -86,7 +84,7 @@ export function siblingTable(
   const style = { head: [], border: [] };
   const sideBySide = each >= SIBLING_COLUMNS_MIN;
   const width = sideBySide ? Math.min(each, 60) : Math.max(columns - labelColumns - 3, SIBLING_COLUMNS_MIN);
-  // A table cell would wrap or truncate a long value, but a pipe or file must receive the value intact.
+  // Don't use a table for long values in a pipe or file, because the cells would wrap or truncate them.
   if (!outIsTerminal && versions.some((version) => bodyPreview(version).length > width - 2)) {
     const rows = versions.map((version, index) => [`[${index + 1}]`, ...fields(version)]);
     return paragraphs(['', ...labels], rows);

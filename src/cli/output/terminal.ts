@@ -1,4 +1,4 @@
-/** The terminal of a command. Commands print only through this interface, so that tests can substitute a fake. */
+/** Terminal I/O for commands. Commands print only through this interface, so that tests can substitute a fake. */
 
 import { once } from 'node:events';
 import type { Readable } from 'node:stream';
@@ -73,7 +73,7 @@ export function redrawLine(terminal: Terminal, text: string): void {
   unescaped(terminal).err(`\r\u001b[K${escapeControls(text).slice(0, terminal.columns - 1)}`);
 }
 
-/** Returns how many characters of a value to print: `length` on a terminal, and all of them to a pipe or file. */
+/** Returns the maximum number of characters to print for a value: `length` on a terminal, or unlimited for a pipe or file. */
 export function previewLength({ outIsTerminal }: Pick<Terminal, 'outIsTerminal'>, length: number): number {
   return outIsTerminal ? length : Number.POSITIVE_INFINITY;
 }

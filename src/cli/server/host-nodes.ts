@@ -30,7 +30,7 @@ const LINES_LOST_MS = 1_000;
 /** How long to wait after the drain deadline before killing a node. */
 const STOP_GRACE_MS = 10_000;
 
-/** Exit codes that a restart wouldn't fix. */
+/** Exit codes for problems that a restart wouldn't fix. */
 const NOT_RESTARTED: ReadonlySet<number> = new Set([
   SERVER_EXIT.usage,
   SERVER_EXIT.storage,
@@ -44,8 +44,8 @@ export interface HostNode {
 }
 
 /**
- * Configures the nodes of `--nodes`, each with its own subdirectory of the data directory. Throws ConfigError for unknown or
- * duplicate IDs, or if the nodes don't share a zone.
+ * Configures the nodes listed in `--nodes`, giving each its own subdirectory of the data directory. Throws ConfigError for unknown
+ * or duplicate IDs, or if the nodes aren't all in the same zone.
  */
 export function planHostNodes(
   ids: readonly string[],
@@ -75,7 +75,7 @@ export function planHostNodes(
 /** The subdirectories that indicate an existing store. */
 const STORE_FOLDERS = ['lsm', 'btree'];
 
-/** Returns a node's data directory. The default path already ends with the node's ID, but all nodes share a configured path. */
+/** Returns a node's data directory. Appends the node's ID to `path` unless it already ends with the ID, as the default does. */
 function dataOf(path: string, id: string): string {
   if (basename(path) === id) return path;
   if (STORE_FOLDERS.some((folder) => existsSync(join(path, folder)))) {

@@ -29,7 +29,7 @@ export function openNodeLog(config: Config): NodeLog {
     target: output,
     color: process.stdout.isTTY === true,
   });
-  // Standard error may have no reader and its buffer is unbounded, so send warnings from Node and libraries to the log.
+  // Redirect warnings from Node.js and libraries to the log. If nothing reads standard error, its buffer grows without limit.
   console.warn = console.error = (...words) => log.warn(format(...words));
   surviveBrokenConnections({
     onBrokenConnection: (error) => log.warn({ error }, 'unhandled connection error'),

@@ -63,7 +63,7 @@ export interface AccessPolicy {
   readonly bucketQuotas?: readonly BucketQuota[];
 }
 
-/** The policy of a cluster that has never configured permissions. */
+/** The default policy, used until permissions are configured. */
 export const openAccess: AccessPolicy = { mode: 'open', roles: [], identities: [], tokens: [] };
 
 export const adminRole: Role = {

@@ -27,7 +27,7 @@ export class Allowance {
   }
 }
 
-/** Returns the capacity. It's at least 1, because a smaller bucket could never hold a whole token. */
+/** Returns the token bucket's capacity. The minimum is 1, so that there is always room for a whole token. */
 function holds(perSecond: number): number {
   return Math.max(1, perSecond);
 }

@@ -26,7 +26,7 @@ export interface CallerRights {
   allows(verb: Verb | 'any', target: Target): boolean;
   /** Starts an operation in the bucket, or returns a failure if a quota is exhausted. */
   begin(bucket: string): Failure | undefined;
-  /** True if quotas need byte counts for this caller. */
+  /** True if this caller's bytes must be counted for quota enforcement. */
   readonly isCounted: boolean;
   /** Charges the bytes of an operation's keys and values to the quotas. */
   moved(bucket: string, bytes: number): void;

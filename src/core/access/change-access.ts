@@ -21,12 +21,12 @@ export type AccessChange =
   | { readonly kind: 'delete-identity'; readonly name: string }
   | { readonly kind: 'token'; readonly token: AccessToken }
   | { readonly kind: 'revoke-token'; readonly id: string }
-  /** A quota without limits removes the bucket's quota. */
+  /** Sets a bucket's quota, or removes it if `quota` has no limits. */
   | { readonly kind: 'bucket-quota'; readonly quota: BucketQuota };
 
 export type ChangedAccess =
   | { readonly kind: 'changed'; readonly policy: AccessPolicy }
-  /** `reason` says how to fix the problem. `cause` is `request` if the change is invalid regardless of the current policy. */
+  /** `reason` explains how to fix the problem. `cause` is `'request'` if the change would be invalid under any policy. */
   | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string };
 
 /** The maximum length of the policy's JSON. The policy is part of the cluster map, which every node receives and stores. */

@@ -34,7 +34,7 @@ export type VerifiedToken =
   /** The node doesn't have the token's signing key and can't reach the issuer. Another node may have the key. */
   | { readonly kind: 'keys-unavailable'; readonly untilMicros: number };
 
-/** The cryptographic checks, which are injected into core. */
+/** Cryptographic token checks. They are injected because `core` can't import packages. */
 export interface TokenChecks {
   /** Returns the ID of a cluster-issued token, or undefined for any other string. */
   readonly idOf: (token: string) => string | undefined;

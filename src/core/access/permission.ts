@@ -9,7 +9,7 @@ export type Target =
   | { readonly kind: 'cluster' }
   | { readonly kind: 'bucket'; readonly bucket: string }
   | { readonly kind: 'key'; readonly bucket: string; readonly key: Uint8Array }
-  /** A target that any of the caller's grants satisfies. If `bucket` is set, the grant must apply to that bucket. */
+  /** Matches any grant that the caller has. If `bucket` is set, the grant must apply to that bucket. */
   | { readonly kind: 'anything'; readonly bucket: string | undefined };
 
 export type Permission<Request> =

@@ -5,14 +5,14 @@
  * (2015).
  *
  * A process that resumes from a pause must not mistake its backlog for overload. The queue is therefore measured only after some
- * calls have been served, and a long gap between two measurements counts as a short one. A shrinking queue is never a standing
- * queue, however long it takes to drain.
+ * calls have been served, and the time counted between two measurements is capped. A shrinking queue is never a standing queue,
+ * however long it takes to drain.
  */
 
 export interface ControlledDelayOptions {
   /** In a standing queue, calls that have waited longer than this are rejected. */
   readonly standingMsMax: number;
-  /** A queue is standing if it has neither emptied nor shrunk for this long. */
+  /** A queue is considered a standing queue if it goes this long without emptying or shrinking. */
   readonly burstMs: number;
 }
 
@@ -28,7 +28,7 @@ export class ControlledDelay {
   /** The length of the queue when `#leftForMs` started counting. */
   #leftAtFirst = 0;
   #isStanding = false;
-  /** The last time that the queue was nonempty, or `undefined` if it has emptied since. */
+  /** The time of the last measurement, or `undefined` if the queue has emptied since then. */
   #leftAtMs: number | undefined;
 
   constructor(options: ControlledDelayOptions) {
@@ -41,7 +41,7 @@ export class ControlledDelay {
     this.#isStanding = false;
   }
 
-  /** Records that `count` calls are left after serving part of the queue. */
+  /** Records that `count` calls are still waiting after part of the queue has been served. */
   left(nowMs: number, count: number): void {
     if (this.#leftAtMs === undefined) this.#leftAtFirst = count;
     else this.#leftForMs += Math.min(nowMs - this.#leftAtMs, sampleGapMsMax);

@@ -58,7 +58,7 @@ export class FairQueue<Item> {
       owner.items = [];
       owner.next = 0;
     }
-    // Owners are short-lived connections, so forget them whenever the queue is empty.
+    // Each owner is a short-lived connection, so discard the per-owner state whenever the queue is empty.
     if (this.#size === 0) this.#clear();
     else if (this.#nextTurn >= compactAfter) this.#compact();
     return item;
@@ -78,5 +78,5 @@ export class FairQueue<Item> {
   }
 }
 
-/** Served entries are removed in batches of this size. */
+/** The round-robin list is compacted after this many of its entries have been served. */
 const compactAfter = 1_024;

@@ -3,16 +3,16 @@
  * large window. The node may have to buffer the whole window, so all clients share one budget.
  */
 
-/** The maximum speed of a stream, which is 16 MB per second. */
+/** The maximum throughput of a stream: 16 MB per second. */
 const bytesPerMs = 16 * 1024;
 const windowBytesMax = 4 * 1024 * 1024;
 
-/** Returns the window in bytes that lets a stream reach full speed with this round-trip time. */
+/** Returns the window size in bytes that a stream needs to reach maximum throughput, given its round-trip time. */
 export function uploadWindow(roundTripMs: number): number {
   return Math.min(Math.ceil(roundTripMs * bytesPerMs), windowBytesMax);
 }
 
-/** The number of bytes that all clients together may send beyond their streams' initial windows. */
+/** A budget, shared by all clients, for the bytes that streams may send beyond their initial flow control windows. */
 export class UploadBudget {
   #left: number;
 
