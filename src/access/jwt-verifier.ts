@@ -49,7 +49,7 @@ export class JwtVerifier implements BackgroundService {
     this.keys = new KeySet(dependencies, config.keys);
   }
 
-  /** Changes whenever a valid token may have become invalid. Callers must then call `resultOf` again. */
+  /** A counter that changes whenever a valid token may have become invalid. When it changes, callers must call `resultOf` again. */
   get revision(): number {
     return this.keys.version + this.#withdrawn;
   }

@@ -1,4 +1,4 @@
-/** Tracks the quota usage of identities and buckets on this node. Each node enforces the quota divided by the number of members. */
+/** Tracks the quota usage of identities and buckets on this node. Each member of the cluster enforces an equal share of a quota. */
 
 import type { Quota } from '../core/access/access-policy.ts';
 import { Allowance } from '../core/access/allowance.ts';

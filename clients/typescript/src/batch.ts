@@ -132,7 +132,7 @@ export async function* runBatch<Response extends ItemResponse, Result>(
   try {
     yield* arrivals.all();
   } finally {
-    // The caller may have left the loop early.
+    // Cancel the call in case the caller broke out of the loop early.
     left.abort();
   }
 }

@@ -93,7 +93,7 @@ interface Sum {
 export class Counter {
   readonly #field: Field;
   readonly #exact: ExactAdder | undefined;
-  /** The most recent group of combined additions. The field is cleared when that group's call completes. */
+  /** The most recent group of additions that share a call. Cleared when that call completes. */
   #last: Sum | undefined;
 
   constructor(calls: DataTypeCalls, path: readonly string[], isExact: boolean) {
@@ -118,7 +118,7 @@ export class Counter {
       next.isSent = true;
       return this.#send(next.amount);
     };
-    // Defer sending, so that callers that have just received a result can get their next additions into this call.
+    // Defer sending, so that callers that have just received a result have time to add to this group.
     const before: Promise<unknown> = last?.result ?? Promise.resolve();
     const result = before.then(send, send);
     const sum: Sum = Object.assign(next, { result });

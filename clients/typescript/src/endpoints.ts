@@ -185,7 +185,7 @@ export class Endpoints {
   at(address: string): Endpoint {
     const known = this.#byAddress.get(address);
     if (known !== undefined) return known;
-    // An HTTP proxy could forward the plaintext token to another machine.
+    // Bypass any HTTP proxy, because it could forward the plaintext token to another machine.
     const options = this.#isLoopbackOnly ? { 'grpc.enable_http_proxy': 0 } : {};
     const { credentials, tlsOptions } = securityOf(address, this.#tls);
     const endpoint = new Endpoint(address, credentials, () => this.#wake(), { ...options, ...tlsOptions });

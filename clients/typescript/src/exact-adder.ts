@@ -7,7 +7,7 @@ import { KindredError } from './error.ts';
 import type { Change, UpdateResponse } from './gen/kindred/v1/kv.ts';
 import type { MergedValue } from './gen/kindred/v1/types.ts';
 
-/** The field in which a key stores the counter. */
+/** Provides access to the CRDT field that holds the counter. */
 export interface CounterField {
   update(change: NonNullable<Change['change']>): Promise<Pick<UpdateResponse, 'value' | 'writerId'>>;
   /** Returns the field's value after an update. */
@@ -18,7 +18,7 @@ export interface CounterField {
 interface Row {
   readonly writerId: Uint8Array;
   sequence: number;
-  /** The total that the server is known to have counted. */
+  /** The last total that the server acknowledged. */
   total: bigint;
   /**
    * True if a failed call may have changed the server's total. The next successful call overwrites the total, undoing that change.
@@ -55,7 +55,8 @@ export class ExactAdder {
         if (failure?.outcome !== 'NOT_APPLIED') row.isUncertain = true;
         if (failure?.reason !== 'WRITER_EXPIRED') throw error;
         this.#row = undefined;
-        // A failed addition may have been counted in the expired row. A new row can't undo that addition, so report the error.
+        // The writer has expired, and a failed addition may have been counted in its total. A new writer can't undo that addition,
+        // so report the error.
         if (isNew || row.isUncertain) throw error;
       }
     }
@@ -63,8 +64,8 @@ export class ExactAdder {
 
   async #present(amount: bigint): Promise<Row> {
     if (this.#row !== undefined && !isInt64(this.#row.total + amount)) {
-      // The total would overflow 64 bits, so start a new row. First undo any failed addition that may have been counted, because
-      // the new row can't correct the old row's total.
+      // The total would overflow 64 bits, so switch to a new writer. First undo any failed addition that may have been counted,
+      // because the new writer can't correct the old writer's total.
       if (this.#row.isUncertain) await this.#count(0n);
       this.#row = undefined;
     }

@@ -279,7 +279,7 @@ export function errorOf(
   );
 }
 
-/** Runs `prepare`, which builds a request, and converts a rejected argument to a KindredError. */
+/** Calls `prepare` to build a request. If it throws InvalidArgument, rethrows the error as a KindredError. */
 export function prepared<Request>(isWrite: boolean, prepare: () => Request): Request {
   try {
     return prepare();
@@ -294,7 +294,8 @@ const CANCELLED_BY_CALLER = 'Cancelled on client';
 const ERROR_DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail';
 
 /**
- * Detects a cancellation by a proxy or by a node that reset the stream. Callers must see CANCELLED only if they canceled the call.
+ * Reports whether the call was canceled by a proxy or a node resetting the stream. The client reports CANCELLED only for calls that
+ * the caller canceled.
  */
 function isCancelledByOthers({ code, details }: ClientError): boolean {
   return code === Status.CANCELLED && details !== CANCELLED_BY_CALLER;

@@ -62,8 +62,8 @@ export function keyStateOf(response: GetResponse): KeyState {
 
 /** `name` is a bucket or `bucket/group`. */
 export function wireRange(name: string, { prefix = '', start = '', end = '' }: KeyRange): WireKeyRange {
-  // Without a group, send an empty one, which selects only ungrouped keys. If the range included grouped keys, they would be
-  // yielded without their group's name.
+  // If `name` has no group, send an empty group to select only ungrouped keys. Otherwise, the results would include grouped keys
+  // without saying which group they belong to.
   const { bucket, group = new Uint8Array() } = placeOf(name);
   return { bucket, group, prefix: keyBytes(prefix), start: keyBytes(start), end: keyBytes(end) };
 }

@@ -12,8 +12,8 @@ export interface Place {
 
 export function placeOf(name: string): Place {
   const slash = name.indexOf('/');
-  // If the name ends at the slash, keep the slash so that the server rejects the name. Otherwise, a program that forgot to append
-  // the group would silently access ungrouped keys.
+  // Keep a trailing slash in the bucket name so that the server rejects it. Otherwise, a program that forgot to append the group
+  // would silently access ungrouped keys.
   if (slash < 0 || slash === name.length - 1) return { bucket: name, group: undefined };
   return { bucket: name.slice(0, slash), group: Buffer.from(name.slice(slash + 1)) };
 }

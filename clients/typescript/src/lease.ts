@@ -24,8 +24,8 @@ export interface LeaseKey<Failure extends LeaseFailure> {
   /** Writes the key if it is absent. A retry must reuse the request ID of the previous put. */
   put(isRetry: boolean): Promise<'applied' | 'replayed' | 'held'>;
   /**
-   * Extends the key's TTL. `renewal` is omitted while the lease is being acquired, and only then may this method throw. During a
-   * renewal, it reports errors through its return value.
+   * Extends the key's TTL. While the lease is being acquired, `renewal` is omitted and this method may throw. During a renewal, it
+   * never throws and reports errors through its return value.
    */
   touch(renewal?: { readonly timeoutMs: number; readonly signal: AbortSignal }): Promise<HolderWrite>;
   /** Reports whether the failed write may have been applied. */
@@ -44,11 +44,11 @@ export interface AcquireOptions<Failure> {
    * most of the TTL to remain.
    */
   readonly renewsSlowPut?: boolean;
-  /** Called on the first of a series of consecutive transient failures, unless `waitMs` has already elapsed. */
+  /** Called when transient failures begin, once per run of consecutive failures. Not called after `waitMs` has elapsed. */
   readonly onFailing?: (failure: Failure) => void;
 }
 
-/** Returned when the wait ends before the lease could be acquired. */
+/** The result when the lease could not be acquired before the wait ended. */
 export interface NotAcquired<Failure> {
   /** Why the last attempt failed. Undefined if another client held the key. */
   readonly failure: Failure | undefined;

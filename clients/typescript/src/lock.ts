@@ -102,7 +102,7 @@ class LockKey implements LeaseKey<KindredError> {
   readonly name: string;
   /** The result of the last put that received a response. */
   lastPut!: CompareResult;
-  /** The failure of a put that may have been applied. It holds the request ID for the retry. */
+  /** The error from a put that may have been applied. The retry reuses the request ID from this error. */
   uncertainPut: KindredError | undefined;
   readonly #client: LockClient;
   readonly #bucket: string;
@@ -141,7 +141,7 @@ class LockKey implements LeaseKey<KindredError> {
     } catch (error) {
       if (isOver(error)) return 'refused';
       if (renewal === undefined) throw error;
-      // An error with zero attempts means that the client is closed, so it can never renew the lock.
+      // If no attempt was made, the client has been closed and can never renew the lock.
       return (error as KindredError).attempts === 0 ? 'refused' : 'failed';
     }
   }
@@ -165,7 +165,7 @@ class LockKey implements LeaseKey<KindredError> {
     const isUnavailable = code === 'UNAVAILABLE' || code === 'DEADLINE_EXCEEDED';
     if (detail !== undefined)
       return isUnavailable || code === 'ABORTED' || reason === 'NODE_OVERLOADED' || reason === 'DISK_FULL';
-    // If the first attempt can't reach any node, the address or the TLS settings are probably wrong.
+    // Don't retry if the first attempt can't reach any node, because the address or the TLS settings are probably wrong.
     if (isFirstTry) return isUnavailable && outcome === 'UNKNOWN';
     return isUnavailable || code === 'INTERNAL' || code === 'UNKNOWN';
   }

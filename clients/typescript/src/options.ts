@@ -220,7 +220,7 @@ function wireStrength(options: {
   if (consistency !== undefined)
     return { $case: 'consistency', value: wireLevel('options.consistency', consistency) };
   if (replicas === undefined) return undefined;
-  // The encoder would silently convert an invalid number.
+  // Validate the number here, because the encoder would silently coerce an invalid one.
   if (!Number.isInteger(replicas) || replicas < 0 || replicas > 0xff_ff_ff_ff) {
     throw new InvalidArgument('options.replicas', `invalid number of replicas: ${replicas}`);
   }
@@ -242,7 +242,7 @@ function wireTimestamp(field: string, time: Date): Timestamp {
   return { seconds, nanos: (milliseconds - seconds * 1000) * 1e6 };
 }
 
-/** Rejects unknown names. The encoder would send them as 0, which the server treats as the default. */
+/** Looks up an enum value by name. Throws for an unknown name, which would otherwise be sent as 0 and treated as the default. */
 function enumValue<Table extends Readonly<Record<string, number>>, Name extends keyof Table & string>(
   field: string,
   table: Table,

@@ -157,7 +157,7 @@ export class Pipeline {
     const streams = [...this.#streams.values()];
     const ended = Promise.all(streams.map((stream) => stream.end()));
     const { signal } = this.#cancelling;
-    // An unresponsive node may never end its stream.
+    // Limit the wait, because an unresponsive node may never end its stream.
     if (!streams.some(({ hasPending }) => hasPending)) await resolvedOrAborted(ended, signal, END_MS_MAX);
     this.#cancelling.abort();
     await ended;

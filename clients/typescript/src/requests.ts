@@ -179,8 +179,8 @@ export function itemAsSent<Item extends { readonly value: Parameters<typeof asSe
 }
 
 /**
- * Derives an item's request ID as the server does, by XORing the item's position into the last four bytes of the batch's ID. If a
- * batch is retried with the same ID, each item is therefore applied once, even if the batch is sent in parts.
+ * Derives an item's request ID as the server does, by XORing the item's position into the last four bytes of the batch's ID. This
+ * ensures that retrying a batch with the same ID applies each item only once, even if the batch is sent in parts.
  */
 export function itemRequestId(batchId: Uint8Array, place: number): Uint8Array {
   const id = new Uint8Array(batchId);

@@ -133,7 +133,9 @@ export class Routing {
     return known;
   }
 
-  /** Fetches the table in the background, with a rate limit. Without a table, operations use round-robin. */
+  /**
+   * Fetches the table in the background unless it was requested recently. Operations use round-robin until a table is available.
+   */
   #refresh(known: BucketTable): void {
     if (performance.now() - known.fetchedMs < REFRESH_MS_MIN) return;
     this.#fetch(known).catch(() => {
@@ -166,7 +168,7 @@ interface BucketTable {
   fetchedMs: number;
 }
 
-/** Returns a key's ring token, the xxh64 hash of the part of its storage key that determines placement. */
+/** Returns a key's ring token: the xxh64 hash of the bytes that `placingPartOf` returns. */
 export function tokenOf(hash64: Hash64, bucket: string, key: Key): bigint {
   return hash64(placingPartOf(bucket, keyBytes(key)));
 }

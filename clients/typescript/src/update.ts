@@ -135,7 +135,7 @@ class Update {
     const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
     let ours = written.dot;
-    // Pause first, so that one of the concurrent updates has time to resolve the siblings and the others don't have to.
+    // Pause before each attempt. A concurrent update may resolve the siblings in the meantime, which saves this one the work.
     while (left.versionsHeld > 1 && resolver !== undefined && (await this.#pause())) {
       const { context } = left;
       const found = await this.#afterWrite([], context, () => this.#read(context));
@@ -171,8 +171,8 @@ class Update {
   }
 
   /**
-   * Runs a step after the change was written, so that any error reports the outcome APPLIED. Returns undefined on timeout, which
-   * isn't a failure, because the next update resolves the remaining siblings.
+   * Runs a step that comes after the successful write, and marks any error with the outcome APPLIED. Returns undefined on timeout.
+   * A timeout isn't a failure, because the next update resolves the remaining siblings.
    */
   async #afterWrite<Result>(
     versions: readonly Version[],

@@ -15,7 +15,7 @@ type Settings = Readonly<Record<string, string>>;
 /** Settings that cannot change after a bucket is created. */
 const fixed = ['name', 'conflict_policy'];
 
-/** The node's size limits. They cap a bucket's settings, because the maximum record size grows with the replication factor. */
+/** The node's size limits. They restrict bucket settings, because a higher replication factor allows larger records. */
 export interface MessageSizeLimits {
   readonly frameBytesMax: number;
   readonly recordBytesMax: number;

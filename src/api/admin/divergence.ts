@@ -13,7 +13,7 @@ import type { Env } from '../../env/env.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 
 export interface SampledStore {
-  /** Returns the bucket's partitions that this node replicates, or those of all buckets if `bucket` is undefined. */
+  /** Returns the partitions that this node stores for `bucket`, or for all buckets if `bucket` is undefined. */
   partitions(bucket: Bucket | undefined): readonly PartitionId[];
   /** Iterates over a partition's records in key order. Rejects with EngineError. */
   entries(partition: PartitionId): AsyncIterable<readonly [recordKey: Uint8Array, read: StoredRead]>;
@@ -142,7 +142,7 @@ export function mergeViews(
   return records.length === 0 ? undefined : records.reduce((a, b) => mergeRecords(a, b, conflictPolicy));
 }
 
-/** Returns a string that is equal for equal records. Values are left out, because a dot uniquely identifies its value. */
+/** Returns a fingerprint for comparing records. Values are left out, because a dot uniquely identifies its value. */
 function nameOf({ response }: ReplicaView): string {
   if (response.kind !== 'found') return response.kind;
   const { clock, versions } = response.record;

@@ -65,7 +65,7 @@ export class ForwardedOperations {
     return this.refuse(method, { kind, hasRequestId: isWrite && hasRequestId(op.value), isRetry }, failure);
   }
 
-  /** Like `rejectOperation`, but for any request. */
+  /** Like `rejectOperation`, but also works for requests other than an `Operation`. */
   refuse(
     method: string,
     attempt: Pick<Attempt, 'kind' | 'hasRequestId' | 'isRetry' | 'endsOthers'>,

@@ -68,7 +68,7 @@ export interface ClientOperation<Name extends OperationName> {
   execute(request: RequestOf<Name>, run: OperationRun<Name>): Promise<ResponseOf<Name>>;
 }
 
-/** Operations by name. A table that is missing one of `Names` fails to compile. */
+/** Maps operation names to their implementations. The compiler requires an entry for every name in `Names`. */
 export type OperationTable<Names extends OperationName> = {
   readonly [Name in Names]: ClientOperation<Name>;
 };
@@ -92,12 +92,14 @@ export interface Circumstances {
    * the field name, while a prefix such as `keys[3]` replaces `key`. Empty outside a batch.
    */
   readonly fieldPrefix: string;
-  /** The client's call. It is `undefined` for a forwarded request, which the forwarding node has already accounted for. */
+  /**
+   * The client's call, used for hot spot sampling. It is `undefined` for a forwarded request, which the forwarding node samples.
+   */
   readonly call?: Pick<Call, 'address'> | undefined;
 }
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
-/** The caller when access control is not configured. */
+/** An unrestricted client. Used when access control is not configured. */
 const client: Caller = { kind: 'client', rights: undefined };
 
 export function fromClient(call: Call, fieldPrefix: string): Circumstances {
@@ -106,7 +108,7 @@ export function fromClient(call: Call, fieldPrefix: string): Circumstances {
   return { caller, deadlineMs, isRetry, fieldPrefix, call };
 }
 
-/** Describes a request that this node makes for a client whose permissions it has already checked. */
+/** Builds the `Circumstances` for a request that this node makes on behalf of a client that it has already authorized. */
 export function fromThisNode(deadlineMs: number): Circumstances {
   return { caller: client, deadlineMs, isRetry: false, fieldPrefix: '' };
 }
@@ -123,9 +125,9 @@ export interface OperationDependencies {
   readonly layoutVersion: () => number;
   /** The maximum total number of members and fields in a CRDT value. */
   readonly membersMax: number;
-  /** `open` rejects with OperationError until every member of the cluster can store CRDTs. */
+  /** `open` enables CRDTs. It rejects with OperationError if any member of the cluster can't store them yet. */
   readonly dataTypes: { open(deadlineMs: number): Promise<void> };
-  /** `open` rejects with OperationError until every member of the cluster can store key groups. */
+  /** `open` enables key groups. It rejects with OperationError if any member of the cluster can't store them yet. */
   readonly groups: { open(deadlineMs: number): Promise<void> };
   /** `isFull` returns whether a bucket has reached its storage quota. */
   readonly storedBytes: { isFull(bucket: string): boolean };

@@ -27,7 +27,7 @@ import { writeReportMessage } from './write-response.ts';
 /** The maximum number of attempts when other clients keep writing the key. */
 const attemptsMax = 5;
 
-/** A placeholder for the `WriteIntent`. The real one can't be built until the current value has been read. */
+/** A placeholder that is used until the current value has been read and the real `WriteIntent` can be built. */
 const notYetRead: WriteIntent = {
   value: undefined,
   causality: { kind: 'blind', mode: 'reject' },

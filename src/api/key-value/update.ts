@@ -9,7 +9,9 @@ import { expiryOf, requestIdOf } from './request-options.ts';
 import { changesOf, linearizableChangesOf } from './update-changes.ts';
 import { writeReportMessage } from './write-response.ts';
 
-/** Used as the current time for an update's response, so that the value is returned even if it expired during replication. */
+/**
+ * Passed as the current time when building an update's response, so that a value that expired during replication is still returned.
+ */
 const beforeAnyExpiry = 0;
 
 export const update: ClientOperation<'update'> = {

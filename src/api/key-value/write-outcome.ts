@@ -40,7 +40,7 @@ export const getWriteOutcome: ClientOperation<'getWriteOutcome'> = {
       context = contextAfterWrite(held, dot, held.writtenAt);
     } else {
       const { record } = await coordination.read(read);
-      // The write may have arrived after the lookup above.
+      // Check the record too, because the write may have arrived after the lookup above.
       dot = record && (versionOfRequest(record, requestId)?.dot ?? updateOfRequest(record.state, requestId));
       context = contextOf(record);
     }

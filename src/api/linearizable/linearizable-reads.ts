@@ -77,11 +77,11 @@ export async function outcomeOfLinearizable(
   const get = { key: splitRecordKey(recordKey), options: undefined };
   const operation = {
     ...run.keyOperation(key, readRequest),
-    // If another node is the leader, forward a Get to it. That read brings the acceptors into agreement on the key, after which
-    // this node can read the record from them.
+    // If another node is the leader, forward a Get to it. Serving the Get makes the acceptors agree on the key's record, which this
+    // node can then read from them.
     encodeForwarded: () => encodeOperation('get', get),
   };
-  /** The leader's response to the Get. It has no request IDs, so those come from a record with the same or a later revision. */
+  /** The leader's response to the Get. It omits request IDs, so they are read from a record with the same or a later revision. */
   let led: GetResponse | undefined;
   let isRepaired = false;
   while (env.clock.monotonicMs() < operation.deadlineMs) {
@@ -104,8 +104,8 @@ export async function outcomeOfLinearizable(
         };
       }
       led = undefined;
-      // A touch doesn't change the revision, so the leader's response can't show that the touch committed. Ask the leader to repair
-      // the key, which brings the acceptors into agreement.
+      // A touch doesn't change the revision, so the leader's response doesn't show whether the touch committed. Ask the leader to
+      // repair the key so that the acceptors agree on its record.
       isRepaired = true;
     } else if (result.kind === 'forwarded') led = decodeResult('get', result.result);
     await sleep(env.timers, pauseMs);

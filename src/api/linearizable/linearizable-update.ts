@@ -1,4 +1,4 @@
-/** Update in linearizable buckets. The leader applies changes serially, so counters are exact. */
+/** Implements Update for linearizable buckets. The leader applies changes serially, so counters are exact. */
 
 import { bytesInPlaceMax } from '../../core/causality/record-growth.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
@@ -78,8 +78,8 @@ export async function updateLinearizable(
     ...choices,
     condition,
     change,
-    // A key stores only a few request IDs, so don't use one up on a running total, whose retries the counter already detects. An
-    // update with a context still needs its ID stored. Otherwise a retry would fail, because the first attempt made the context
+    // A key stores only a few request IDs. Don't store one for a running total, because the counter detects those retries itself.
+    // An update with a context still needs its ID stored. Otherwise a retry would fail, because the first attempt made the context
     // stale.
     mark: condition === undefined && changes.every(isCountedTotal) ? undefined : choices.mark,
     joins: condition === undefined,

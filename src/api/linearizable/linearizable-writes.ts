@@ -35,7 +35,7 @@ export async function putLinearizable(
   // An invalid expiry is rejected before the request goes to the leader.
   expiryOf(request.expiry, key.bucket, node.env.clock.wallMicros());
   const encoded = encodeValue(value);
-  // The checksum is only needed to recognize retries, which requires a request ID.
+  // The checksum is only used to recognize retries, so skip it if there is no request ID.
   const body = hasRequestId(request) ? bodySum('put', encoded) : 0;
   const choices = writeChoices(request, key, { tokens: node.tokens, isRetry: how.isRetry, body });
   const content = encodeContent({ kind: 'plain', value: encoded });
@@ -85,8 +85,8 @@ export async function touchLinearizable(
   const causality = { $case: 'context', value: context } as const;
   const asked = { tokens, isRetry: how.isRetry, body: bodySum('touch') };
   const choices = writeChoices({ causality, options }, key, asked);
-  // Apply only a condition that comes from a context. The blind write mode REJECT also implies a condition (that the key is
-  // absent), which must not apply to a touch.
+  // Use the condition only if it comes from a context. The blind write mode REJECT also implies a condition (that the key is
+  // absent), but that condition must not apply to a touch.
   const condition = choices.from === 'context' ? choices.condition : undefined;
   const change = (state: LinearizableRecord, _stamp: number, nowMicros: number): ChangedValue | undefined => {
     const { value } = state;

@@ -19,8 +19,8 @@ export class RevisionAdvance {
   }
 
   /**
-   * Resolves once all future revisions are guaranteed to be higher than `imported`. This may require a change to the cluster map,
-   * which concurrent calls share. Rejects with OperationError.
+   * Resolves once all future revisions are guaranteed to be higher than `imported`. This may require a cluster map change, in which
+   * case concurrent calls wait for the same change. Rejects with OperationError.
    */
   async pass(imported: number): Promise<void> {
     const revision = Math.min(imported, restorableRevisionMax);

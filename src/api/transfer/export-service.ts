@@ -118,7 +118,7 @@ function heldRecord(
   return exportedValue(recordKey, { versions: shown, revision: agreed.revision });
 }
 
-/** Exports a key whose replicas differ. */
+/** Reads and exports a key that its replicas disagree on. */
 async function readRecord(
   bucket: Bucket,
   recordKey: Uint8Array,

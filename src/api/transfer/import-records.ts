@@ -38,11 +38,14 @@ export interface ImportDependencies extends OperationDependencies {
 type Call = DuplexCall<ImportRequest, ImportResponse>;
 
 const recordsMax = 1_000;
-/** Merging concurrent writes can grow a record to this multiple of the size limit for client writes. */
+/** After concurrent writes are merged, a record can be this many times as large as the size limit for client writes. */
 const mergedMax = 4;
 const messageBytesMax = 4 * 1024 * 1024;
 const concurrency = 64;
-/** The permissions that an import requires. It can replace and delete values, and like a repair, it writes causal history. */
+/**
+ * An import needs all of these permissions, because it can replace and delete values, and it writes causal history as a repair
+ * does.
+ */
 const verbs: readonly Verb[] = ['write', 'delete', 'operate'];
 
 const attempt = {

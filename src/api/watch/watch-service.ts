@@ -133,7 +133,7 @@ function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
   return scope;
 }
 
-/** The position that the client has reached in the watch once it receives a message. */
+/** The watch's position, which is sent to the client with each message. */
 type Known = Pick<WatchResponse, 'completeUntil' | 'resumeToken'>;
 
 interface SizedChange {
@@ -148,7 +148,7 @@ class ClientWatch {
   readonly #target: WatchTarget;
   readonly #call: StreamingCall<WatchResponse>;
   readonly #scope: Uint8Array;
-  /** The position after the last message. */
+  /** The watch's position as of the last message sent. */
   #known: Known;
 
   constructor(
@@ -202,7 +202,10 @@ class ClientWatch {
     await this.#call.send({ changes, gap, synced, ...this.#known });
   }
 
-  /** The current bucket. Throws OperationError if it was deleted, or if it switched to or from being linearizable. */
+  /**
+   * The bucket's current settings. Throws OperationError if the bucket was deleted, became linearizable or stopped being
+   * linearizable.
+   */
   get #bucket(): Bucket {
     const { name, conflictPolicy } = this.#target.bucket;
     const bucket = this.#deps.buckets.get(name);

@@ -139,7 +139,7 @@ export async function* receiveMessages(
       silence = listen();
     }
   } catch {
-    // `response.ended` reports why the stream broke.
+    // Ignore the error here, because `response.ended` reports why the stream broke.
   } finally {
     clearTimeout(silence);
     stream.close(constants.NGHTTP2_CANCEL);

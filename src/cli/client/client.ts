@@ -79,7 +79,7 @@ function endpointProblem(endpoint: string): string | undefined {
   return problem === undefined ? undefined : `must be host:port, and its host ${problem}`;
 }
 
-/** The caller must close the client. */
+/** A client for a cluster's endpoints. The caller must close it. */
 export class ClusterClient {
   readonly endpoints: readonly string[];
   readonly #options: ClientOptions & ConnectionOptions;
