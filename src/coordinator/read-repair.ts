@@ -37,7 +37,7 @@ export interface RepairOutcome {
    * the local record is corrupt, it is restored from those records, time permitting.
    */
   readonly restorable: boolean;
-  /** True if `restorable` is true and no responding intact replica has a record. A write can then discard the corrupt record. */
+  /** True if `restorable` is true and none of the intact replicas returned a record. A write can then discard the corrupt one. */
   readonly isLost: boolean;
   /** True if the local record includes every version that a quorum of replicas returned. */
   readonly hasQuorum: boolean;
