@@ -1,10 +1,10 @@
 /**
  * A Map and a Set for short-lived entries in a long-lived object, such as in-flight calls or open streams.
  *
- * V8 gives a Map a new table when deleted entries fill the old one, and the old table points to the new one for the sake of active
- * iterators. Once a table is in the old generation, minor collections treat it as live, along with the whole chain of later tables.
- * Every past entry then survives until a full collection (nepotism: Jones, Hosking and Moss, "The Garbage Collection Handbook",
- * chapter 9). These classes copy their entries to a new Map before the chain gets long.
+ * V8 allocates a new table for a Map when deleted entries fill the old one. The old table keeps a pointer to the new one, so that
+ * active iterators can continue. Once a table is in the old generation, minor collections treat it as live, along with the whole
+ * chain of later tables. Every past entry then survives until a full collection (nepotism: Jones, Hosking and Moss, "The Garbage
+ * Collection Handbook", chapter 9). These classes copy their entries to a new Map before the chain gets long.
  */
 
 /**

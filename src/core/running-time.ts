@@ -26,7 +26,7 @@ export class RunningTime {
     return Math.floor(this.#totalMs);
   }
 
-  /** Advances the running time to at least `totalMs`, a running time that was found in stored data. */
+  /** Advances the running time to `totalMs` if it is behind. `totalMs` is a timestamp that was read from stored data. */
   atLeast(totalMs: number): void {
     if (totalMs > this.#totalMs) this.#totalMs = totalMs;
   }

@@ -10,8 +10,8 @@ export function systemEnv(): Env {
   return {
     clock: {
       monotonicMs: () => performance.now(),
-      // timeOrigin + now() wouldn't follow clock adjustments. Milliseconds are precise enough, because the hybrid clock breaks
-      // ties.
+      // Use `Date.now()`, because `performance.timeOrigin + performance.now()` doesn't reflect clock adjustments. Millisecond
+      // precision is enough, because the hybrid clock breaks ties.
       wallMicros: () => Date.now() * 1000,
     },
     timers: {
@@ -43,5 +43,5 @@ export function systemEnv(): Env {
   };
 }
 
-/** A single shared function, so that V8 can optimize the calls away. */
+/** All environments share this function, so that V8 can optimize away calls to it. */
 const never = (): boolean => false;

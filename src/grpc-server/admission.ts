@@ -53,8 +53,8 @@ export class Admission {
   enter(bytes: number): boolean {
     const { requestsInFlightMax, bytesInFlightMax } = this.#options;
     const tooMuch = this.#bytes > 0 && this.#bytes + bytes > bytesInFlightMax;
-    // Injecting a rejection is safe because no work has started. It is injected only while another request is in flight, because a
-    // paused pipeline resumes only when some request completes.
+    // Injecting a rejection is safe because no work has started. Inject one only while another request is in flight, because a
+    // paused pipeline doesn't resume until a request completes.
     const rarely = this.#requests > 0 && this.#env.rarePath('admission-refuses');
     if (tooMuch || rarely || this.#requests >= requestsInFlightMax) {
       this.#full();
@@ -78,8 +78,8 @@ export class Admission {
   }
 
   /**
-   * The moving average of recent read response sizes. A read reserves this many extra bytes when it is admitted, because once it
-   * has started, it is too late to limit the memory that its response uses.
+   * The moving average of recent read response sizes. Each read reserves this many extra bytes when it is admitted, because the
+   * memory for its response can't be limited once the read has started.
    */
   get expectedResponseBytes(): number {
     // Round up to an integer. Fractions would leave rounding errors in the in-flight byte count, which would never return to zero.
@@ -102,7 +102,7 @@ export class Admission {
     this.#responseBytes += bytes;
   }
 
-  /** Releases a response after the client has read it or disconnected. */
+  /** Releases the bytes reserved for a response, after the client has read it or disconnected. */
   release(bytes: number): void {
     assert(this.#responseBytes >= bytes, 'release must be called once per held response');
     this.#bytes -= bytes;

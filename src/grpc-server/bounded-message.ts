@@ -7,7 +7,7 @@
 const encodedLengthMax = 2_400;
 const omission = ' [...] ';
 
-/** Truncates a long message in the middle, because the start names the problem and the end gives the advice. */
+/** Truncates a long message in the middle, because a message starts with the problem and ends with what to do about it. */
 export function boundedMessage(text: string): string {
   // A lone surrogate in the text would turn the whole status into UNKNOWN.
   const message = text.toWellFormed();

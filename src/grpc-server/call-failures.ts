@@ -115,7 +115,7 @@ export class CallFailures {
     return late.status;
   }
 
-  /** Notifies admission control that the node is full, and returns the matching failure. */
+  /** Notifies admission control that the node is at capacity, and returns an overload failure. */
   full(): Failure {
     const { admission } = this.#dependencies;
     admission.reportFull();
@@ -137,7 +137,7 @@ export class CallFailures {
   }
 }
 
-/** Returns the retry delay in milliseconds, jittered by a random value from 0 to 1. */
+/** Returns a jittered retry delay in milliseconds. `chance` is a random number between 0 and 1. */
 function retryAfterOf(chance: number): number {
   return Math.ceil(retryAfterMs * (2 / 3 + (chance * 2) / 3));
 }

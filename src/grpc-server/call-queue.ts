@@ -33,7 +33,7 @@ const callsPerTick = 32;
 const rejectionsPerTick = 1_024;
 /** If the queue has been empty within the last `burstMs`, a backlog is attributed to a burst or a GC pause, not to overload. */
 const burstMs = 100;
-/** Limits the expected total response size of the calls started in one tick. At least `callsPerTickMin` calls start. */
+/** Limits the expected total response size of the calls started in one tick. The first `callsPerTickMin` calls start regardless. */
 const bytesPerTick = 32 * 1024 * 1024;
 const callsPerTickMin = 4;
 
@@ -41,7 +41,7 @@ export class CallQueue {
   readonly #env: Env;
   readonly #admission: Pick<Admission, 'expectedResponseBytes'>;
   readonly #delay: ControlledDelay;
-  /** Calls to always-on services. They start first and are never rejected. */
+  /** Calls to services that bypass admission control, such as health checks. They start first and are never rejected. */
   #urgent: QueuedCall[] = [];
   readonly #waiting = new FairQueue<QueuedCall>();
   #isScheduled = false;

@@ -42,7 +42,7 @@ export function addressAt(connection: object): string | undefined {
   return (connection as { readonly socket?: { readonly remoteAddress?: string } }).socket?.remoteAddress;
 }
 
-/** Returns a failure if the caller may not make this request. For `reported`, see `CallerRights.refusal`. */
+/** Returns a failure if the caller may not make this request. `reported` is passed to `CallerRights.refusal`. */
 export function rejectionOf<Request>(
   permission: Permission<Request>,
   request: Request,

@@ -1,6 +1,6 @@
 /**
- * Encodes messages with one shared writer. A new protobuf writer starts at 128 bytes and doubles, so every 10 KiB message would
- * leave a 16 KiB array for the garbage collector.
+ * Encodes messages with one shared writer. A new protobuf writer's buffer starts at 128 bytes and doubles as it grows, so without
+ * sharing, every 10 KiB message would produce a 16 KiB array of garbage.
  */
 
 import { BinaryWriter } from '@bufbuild/protobuf/wire';
@@ -32,7 +32,7 @@ export function takeWriter(): BinaryWriter {
   return writer;
 }
 
-/** Returns the bytes of a writer from `takeWriter`. The writer must not be used afterward. */
+/** Returns the encoded bytes and releases a writer that was borrowed with `takeWriter`. The writer must not be used afterward. */
 export function finish(writer: BinaryWriter): Uint8Array {
   const bytes = writer.finish();
   if (bytes.length <= keptBytesMax) kept = writer;

@@ -200,7 +200,7 @@ const statuses: {
   }),
 };
 
-/** Returns true if the field's limit is a resource limit, such as the size of the stored record or of the request headers. */
+/** Returns true if an oversized value in this field is reported as RESOURCE_EXHAUSTED instead of INVALID_ARGUMENT. */
 function isResource(field: string): boolean {
   // In a batch, the field is prefixed with the item's path.
   return field === 'metadata' || field === 'record' || field.endsWith('.record');
@@ -224,7 +224,7 @@ function replicas(count: number): string {
   return count === 1 ? '1 replica' : `${count} replicas`;
 }
 
-/** Returns the retry advice for a failure with this outcome. For `isIdKept`, see `Failure`. */
+/** Returns the retry advice for a failure with this outcome. `isIdKept` is false if GetWriteOutcome can't find the request ID. */
 export function advice(outcome: WriteOutcome, operation: FailedOperation, isIdKept = true): string {
   if (operation.kind === 'read') return 'Retry, or use a weaker level';
   if (outcome !== 'unknown') return 'The write was not applied and is safe to retry';

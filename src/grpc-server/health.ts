@@ -45,7 +45,7 @@ export class Health {
         },
         watch: ({ service: name }, call) => this.#watch(name, call),
       },
-      // Load balancers and supervisors call without a token.
+      // No permission is required, because load balancers and process supervisors don't send access tokens.
       { check: 'none', watch: 'none' },
       { alwaysOn: true },
     );

@@ -57,14 +57,14 @@ export interface CallRoutes {
   readonly rejectUnread: RejectUnread;
 }
 
-/** The members of an HTTP/2 stream that are needed to abort a call. */
+/** The subset of the HTTP/2 stream API that is needed to abort a call. */
 export type CallStream = Pick<ServerHttp2Stream, 'writableEnded' | 'close'> &
   Partial<Pick<ServerHttp2Stream, 'session'>> & {
     /** The monotonic time at which the client last read part of a response. It is not available with node:http2. */
     readonly movedMs?: number;
   };
 
-/** A placeholder that identifies the connection of a call whose connection has already closed. */
+/** A placeholder that is used as a call's connection if the real connection has already closed. */
 export const nobody: object = {};
 
 /** The header in which a gRPC library reports the number of previous attempts. */

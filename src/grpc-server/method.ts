@@ -17,7 +17,7 @@ export interface Method {
   readonly responseType: MessageType<any>;
 }
 
-/** The request size limit for always-on services, which bypass admission control. Their requests contain at most a name. */
+/** The request size limit for services that bypass admission control. Their requests contain nothing larger than a name. */
 const alwaysOnBytesMax = 4096;
 
 export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure {

@@ -192,7 +192,7 @@ export async function startServer(
   };
 }
 
-/** The HTTP/2 implementation that serves admitted connections. */
+/** The HTTP/2 implementation that serves a connection once it has been accepted. */
 interface Carrier {
   accept(socket: Socket): void;
   /** Closes each connection after its calls finish. */

@@ -35,7 +35,10 @@ export interface Call {
   readonly method: string;
   /** Monotonic milliseconds. */
   readonly arrivedMs: number;
-  /** The monotonic time by which the response must be sent: the client's capped deadline minus the delivery margin. */
+  /**
+   * The monotonic time by which the response must be sent. It is the client's deadline, capped at the server's maximum, minus a
+   * margin for delivering the response.
+   */
   readonly deadlineMs: number;
   /** The encoded size of the request, or 0 for a request stream. */
   readonly requestBytes: number;
@@ -43,7 +46,7 @@ export interface Call {
   readonly isRetry: boolean;
   /** True if the client has stopped waiting for the response. */
   readonly cancelled: boolean;
-  /** The caller named by the client certificate, or undefined if the client presented none. */
+  /** The caller's identity from its client certificate, or undefined if it presented no certificate. */
   readonly caller: Caller | undefined;
   /** The client's address, or undefined if the connection is closed. */
   readonly address: string | undefined;

@@ -49,9 +49,9 @@ export function itemStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
 
 /**
  * Changes a NOT_APPLIED outcome to UNKNOWN for an automatic retry, because a gRPC library reports only the last attempt to its
- * caller. An earlier attempt may have succeeded on a node that was not draining, was not overloaded, or has different settings.
- * That attempt may even have written the version that this attempt conflicts with (KEY_EXISTS, CONFLICT). Checking a replica for
- * the request ID can't rule this out, because the earlier attempt may still be in flight.
+ * caller. Even if this node is draining, overloaded or configured to reject the request, an earlier attempt may have succeeded on
+ * another node. That attempt may even have written the version that this attempt conflicts with (KEY_EXISTS, CONFLICT). Checking a
+ * replica for the request ID can't rule this out, because the earlier attempt may still be in flight.
  *
  * A failure that ends a stream also becomes UNKNOWN, because other operations on the stream may have been applied.
  */
@@ -131,7 +131,7 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   'wrong-layout': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
 };
 
-/** Logs an internal error, and returns the incident ID that the client gets in its place. */
+/** Logs an internal error and returns an incident ID, which is sent to the client instead of the error's text. */
 export type ReportIncident = (error: unknown) => string;
 
 /** Returns the status for any thrown error. An unexpected error is a bug, and its text appears only in the log. */
@@ -192,7 +192,7 @@ export function grpcStatusOf(item: ItemStatus, isRepeatable = true): StatusObjec
   return { code, details, metadata };
 }
 
-/** Returns undefined to leave the retry delay to the library. */
+/** Returns the value of the retry pushback trailer, or undefined to let the client's gRPC library choose the delay. */
 function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDetail): string | undefined {
   if (!safeToRetry || finalReasons.has(reason)) return neverRetry;
   // If the outcome is unknown, the write may have conflicted with its own earlier attempt. A retry can then succeed, because a
@@ -205,7 +205,7 @@ function pushbackOf({ reason, writeOutcome, safeToRetry, retryAfter }: ErrorDeta
 
 /** Retrying these codes is pointless until the caller's credentials or permissions change. */
 const finalCodes: ReadonlySet<number> = new Set([status.UNAUTHENTICATED, status.PERMISSION_DENIED]);
-/** The reasons for which a retry is pointless, because every node would reject it in the same way. */
+/** Errors with these reasons aren't worth retrying, because every node would reject the request in the same way. */
 const finalReasons: ReadonlySet<ErrorReason> = new Set([
   ErrorReason.ERROR_REASON_INVALID_REQUEST,
   ErrorReason.ERROR_REASON_CONTEXT_INVALID,

@@ -17,7 +17,7 @@ export function frameMessage(message: Uint8Array, spareBytes = 0): Buffer {
   return bytes;
 }
 
-/** The reason that a message is invalid. Users of this module never negotiate compression. */
+/** Why a message is invalid. A compressed message is always invalid, because compression is never negotiated. */
 export type MessageFault =
   | { readonly kind: 'too-large'; readonly bytes: number }
   | { readonly kind: 'compressed' };

@@ -57,7 +57,7 @@ export class ConnectionError extends Error {
   }
 }
 
-/** Receives a frame. The payload is `bytes` from `start` to `end`, and is never modified afterward. */
+/** Receives a frame. Its payload is `bytes[start, end)`, which is never modified afterward. */
 export type TakeFrame = (
   type: number,
   flags: number,

@@ -14,7 +14,7 @@ import {
 const blockBytesMax = 64 * 1024;
 const blockFramesMax = 64;
 
-/** Receives a complete block, which is `bytes` from `start` to `end`. */
+/** Receives a complete header block in `bytes[start, end)`. */
 export type TakeBlock = (block: HeaderBlockHead, bytes: Buffer, start: number, end: number) => void;
 
 export interface HeaderBlockHead {

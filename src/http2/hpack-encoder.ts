@@ -94,7 +94,10 @@ function keyOf([name, value]: Field): string {
   return `${name}=${value}`;
 }
 
-/** Encodes a static table entry as an index (6.1), and any other field as a literal (6.2), by default without indexing. */
+/**
+ * Encodes a field as an index (6.1) if it is in the static table, and otherwise as a literal (6.2). By default, a literal is not
+ * added to the dynamic table.
+ */
 function encodeField(field: Field, pattern = 0x00, prefix = 0x0f): Buffer {
   const [name, value] = field;
   const writer = new BlockWriter();
@@ -125,7 +128,7 @@ class BlockWriter {
     this.#parts.push(Buffer.from(bytes));
   }
 
-  /** 5.2. Huffman coding isn't needed, because frequent fields are sent by index. */
+  /** Writes a string literal (5.2). Huffman coding isn't needed, because frequent fields are sent by index. */
   text(text: string): void {
     this.integer(0x00, 0x7f, text.length);
     this.#parts.push(Buffer.from(text, 'latin1'));

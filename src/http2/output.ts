@@ -220,7 +220,7 @@ export class Output {
     this.#buffer = noBytes;
     const isKept = buffer.length <= keptBufferBytes;
     this.#socket.write(buffer.subarray(0, length), () => {
-      // Reuse the buffer. A TLS socket may still need the bytes until this callback runs.
+      // It's now safe to reuse the buffer. A TLS socket may keep reading from it until this callback runs.
       if (isKept && this.#buffer === noBytes) this.#buffer = buffer;
       for (const listener of waiting) listener();
       this.resume();

@@ -10,7 +10,7 @@ export interface ServerConnectionDependencies extends ConnectionDependencies {
   readonly serve: ServeStream;
 }
 
-/** Handles a new stream by setting its receiver. */
+/** Handles a new stream. The function must set the stream's `receiver`. */
 export type ServeStream = (stream: Http2Stream, head: RequestHead, session: Session) => void;
 
 export class ServerConnection extends Connection {

@@ -58,7 +58,7 @@ export class Http2Stream implements SendingStream {
   /** True once the peer has finished sending. */
   isHalfClosed = false;
   closed = false;
-  /** The monotonic time at which the peer last made progress by accepting `movedBytes` of data, or 0 if it hasn't yet. */
+  /** The monotonic time at which the peer last accepted another `movedBytes` bytes of data, or 0 if it hasn't yet. */
   movedMs = 0;
   receiver: StreamReceiver = nobody;
   readonly #host: StreamHost;
@@ -216,7 +216,7 @@ export class Http2Stream implements SendingStream {
 
   // ---- receiving ----
 
-  /** Handles a DATA frame (6.1) whose payload is `bytes` from `start` to `end`. `padding` is a byte count. */
+  /** Handles a DATA frame (6.1) whose payload is `bytes[start, end)`. `padding` is the number of padding bytes. */
   receive(bytes: Buffer, start: number, end: number, padding: number): void {
     const length = end - start;
     this.#receiveWindow -= length + padding;

@@ -365,8 +365,8 @@ export class ClusterLayout implements Layout {
     if (owners === undefined) {
       const { present, change } = this.#map;
       const copies = copiesOf(ownerClass, this.step);
-      // The other placement may have fewer members than the default replication factor. This is allowed if no bucket uses the
-      // default.
+      // Cap the replication factor at the number of members in the `other` placement. A cluster may have fewer members than the
+      // default replication factor, as long as no bucket uses the default.
       const otherCopies = change && Math.min(copies.other, change.other.members.length);
       const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
       owners = {

@@ -129,7 +129,7 @@ export class Candidacy {
   /** Returns true if this node should try a higher ballot after losing this one. */
   #triesAgain(round: number): boolean {
     const known = this.knownLeader;
-    // Defer to a live node that has won this ballot or requested a higher one.
+    // Don't compete with a live node that has already won this ballot or proposed a higher one.
     if (known.round > round || (this.#heard.round === round && this.#heard.isWon === true))
       return known.node === undefined;
     const rival = this.#heard.round === round ? this.#heard.leader : undefined;

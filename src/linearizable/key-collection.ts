@@ -23,7 +23,10 @@ export interface KeyCollectionDependencies {
 }
 
 const collectMsMax = 5_000;
-/** The minimum age of a term before the leader starts a new ballot in order to collect the tombstones written in that term. */
+/**
+ * A leader must start a new ballot before it can collect the tombstones written in its current term. It does so only once the term
+ * is this old.
+ */
 const roundMsMin = 3_600_000;
 
 export class KeyCollection {
@@ -36,7 +39,8 @@ export class KeyCollection {
   }
 
   /**
-   * Tries to collect a key. `isForgettable` means that all acceptors have held its tombstone long enough. Rejects with EngineError.
+   * Tries to garbage-collect a key. `isForgettable` is true if all acceptors have held the key's tombstone long enough for it to be
+   * removed. Rejects with EngineError.
    */
   async collect(
     { recordKey, partition, bucket }: Omit<AskedKey, 'replication'> & { readonly bucket: Bucket },
@@ -54,7 +58,7 @@ export class KeyCollection {
       // During a membership change, nodes other than the replicas may hold the key.
       if (!isForgettable || layout.step !== undefined) return false;
       const isLater = isCollectable(deletion, lead);
-      // Only a tombstone justifies starting a new ballot. A live value with a TTL doesn't.
+      // Start a new ballot only to collect a tombstone, not for a live value with a TTL.
       isOfThisRound = !isLater && deletion.value === undefined;
       return isLater;
     };

@@ -18,16 +18,16 @@ export interface KeyOperation {
   readonly deadlineMs: number;
   /** Encodes the operation as `kindred.v1.Operation`, for forwarding to the leader. */
   readonly encodeForwarded: () => Uint8Array;
-  /** Undefined if the operation comes from one of this node's clients. */
+  /** Set if a peer forwarded the operation, and undefined if it came directly from a client. */
   readonly passedOn: PassedOn | undefined;
   /**
-   * For a read: a revision that the client has seen. The read can skip the leader if a majority responds and their newest record
+   * Reads only. A revision that the client has seen. The read can skip the leader if a majority responds and their newest record
    * has at least this revision. That record may be uncommitted, but it includes the effects of every committed write.
    */
   readonly seenRevision?: number | undefined;
-  /** For a read: the leader first rewrites the key if an acceptor lacks its newest record. */
+  /** Reads only. If true, the leader first rewrites the key if any acceptor is missing the key's newest record. */
   readonly isRepaired?: boolean;
-  /** For a read: only the leader may respond, because it knows about uncommitted writes. */
+  /** Reads only. If true, the leader must serve the read, because it knows about uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
 }
 
@@ -46,7 +46,7 @@ export type KeyResult =
       readonly isReplayed: boolean;
       readonly report: KeyReport;
     }
-  /** The result of a read, or the state that prevented a write. */
+  /** The operation was a read, or a write that could not be applied. `state` is the key's current state. */
   | { readonly kind: 'unchanged'; readonly state: LinearizableRecord; readonly report: KeyReport }
   /** Another node executed the operation. `result` is its encoded `kindred.v1.OperationResult`, which may be an error. */
   | { readonly kind: 'forwarded'; readonly result: Uint8Array };

@@ -87,8 +87,8 @@ export class LeaderRoutes {
     if (leader === undefined) this.#leave(place, by, Math.max(round, known?.round ?? 0));
     else if (round > (unable?.get(leader)?.round ?? round)) unable?.delete(leader);
     if (known !== undefined && known.round > round) {
-      // Ignore a report with an outdated ballot, unless it comes from the known leader. In that case, the leader is no longer a
-      // replica of the partition, so forget it.
+      // Ignore a report with an outdated ballot. If the known leader itself sent the report, it is no longer a replica of the
+      // partition, so stop treating it as the leader.
       if (known.leader === by) Object.assign(known, { leader: undefined, namedBy: undefined });
       return;
     }

@@ -1,4 +1,4 @@
-/** The partitions of linearizable keys that this node leads, or was asked to lead. */
+/** Tracks the partitions of linearizable keys for which this node is the leader or has been asked to become the leader. */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
@@ -21,7 +21,7 @@ export interface LeadersDependencies
 
 /** How often a leader checks whether it can still reach a majority. */
 const watchMs = majorityMsMax / 4;
-/** How often leaders hand partitions back to their first replicas and commit keys whose writes timed out. */
+/** How often a leader transfers leadership back to each partition's first replica, and commits any writes that timed out. */
 const cleanupMs = 60_000;
 /** How long a leader waits for in-flight requests before ending its term. */
 export const drainTimeoutMs = 100;

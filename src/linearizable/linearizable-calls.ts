@@ -1,4 +1,4 @@
-/** Handles the calls that other nodes make to this one as an acceptor and as the leader of linearizable keys. */
+/** Handles calls from other nodes about linearizable keys. This node serves them either as an acceptor or as the leader. */
 
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
@@ -33,7 +33,7 @@ export interface LinearizableCallsDependencies {
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;
-  /** While the store is being rebuilt, it responds to all leaders with `other-store`, so that it makes no promises. */
+  /** While the store is being rebuilt, it must not make Paxos promises, so it responds to all leaders with `other-store`. */
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf'>;
   readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;

@@ -46,7 +46,7 @@ export class OwnerClient {
     this.#deps = dependencies;
   }
 
-  /** Returns true if a node has responded recently enough to be treated as a leader. This is stricter than `isUp`. */
+  /** Returns true if a node's last heartbeat is recent enough to keep treating it as a leader. This is stricter than `isUp`. */
   isResponding(node: NodeId): boolean {
     const { peers, heartbeatMs } = this.#deps;
     return peers.isUp(node) && (peers.heartbeatAgoMs(node) ?? 0) < heartbeatsMissed * heartbeatMs;

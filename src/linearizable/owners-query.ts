@@ -43,7 +43,7 @@ export interface OwnersQueryOptions {
   readonly onOwnFailure: () => void;
 }
 
-/** Undefined if too few acceptors responded in time. */
+/** The states that the acceptors returned, or undefined if too few of them responded in time. */
 export type Shown = readonly ShownState[] | undefined;
 
 type DoneResponse = Omit<Extract<AskedResponse, { readonly kind: 'done' }>, 'kind'>;
@@ -56,7 +56,7 @@ export class OwnersQuery {
   readonly #reached: number[] = [];
   readonly #shown: ShownState[] = [];
   #done: ((shown: Shown) => void) | undefined;
-  /** The number of outstanding responses, plus one until all requests have been sent. */
+  /** The number of outstanding responses. It starts at 1, so that it can't reach zero before all requests have been sent. */
   #open = 1;
 
   /** `done` is called once, possibly before `start` returns. */

@@ -114,8 +114,8 @@ export class PartitionLead {
   }
 
   /**
-   * Returns this node's term, running an election if needed. If this node doesn't lead, returns the known leader instead. See
-   * `LeaderRoute` for `replaces`.
+   * Returns this node's term, running an election if needed. If this node is not the leader, returns the known leader instead.
+   * `replaces` is the ballot of a leader that appears to be dead, or 0.
    */
   async ready(replaces: number): Promise<Leadership | KnownLeader> {
     await this.#ending?.promise;
@@ -356,7 +356,7 @@ interface LedWork {
   readonly progress: RequestProgress;
 }
 
-/** Translates a leader's call into the request for each store. */
+/** Returns a function that builds the request to send to each acceptor for the given call. */
 function queriesOf(
   call: Exclude<OwnersCall, { readonly kind: 'wait' }>,
   round: number,

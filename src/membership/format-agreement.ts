@@ -109,8 +109,8 @@ export class FormatAgreement {
   consider(): void {
     const { identity, layout } = this.#deps;
     const reads = this.#target();
-    // If any member may already write a format, so may this node. A new store therefore doesn't have to wait to hear from all
-    // members, some of which may be unreachable.
+    // Once any member is allowed to write a format, this node is allowed to write it too. A new store therefore doesn't have to
+    // wait to hear from all members, some of which may be unreachable.
     const written = Math.max(...layout.others.map(({ id }) => writtenIn(this.#newsOf(id))));
     if (written > this.writable && written <= identity.format) this.#noteWritten(written);
     if (this.writable >= reads) return;

@@ -53,7 +53,7 @@ export class FormatOnDemand {
     return this.#deps.writable() >= this.#deps.format;
   }
 
-  /** Connects this format to the negotiation. Called once the other members are known. */
+  /** Attaches this object to the format negotiation. Called once the other members are known. */
   follow(outlook: FormatNegotiationView): void {
     this.#outlook = outlook;
   }
@@ -94,7 +94,7 @@ export class FormatOnDemand {
     });
     if (isOpened) return;
     this.#rejectedFor = this.#obstacles();
-    // No member is blocking the switch, so the negotiation just hasn't finished yet.
+    // If no member is blocking the switch, the negotiation simply didn't finish in time, so report a timeout.
     if (this.#rejectedFor === '') throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
     throw rejectionFor(this.#rejectedFor);
   }

@@ -19,7 +19,7 @@ import { lastEpoch } from '../causality/closed-epochs.ts';
 
 /** The state of a store, as reported in an exchange. */
 export interface ReportedStore {
-  /** The replica ID in the store's dots. */
+  /** The store's replica ID, as it appears in dots. */
   readonly replica: number;
   /** The newest epoch that the store has opened, or 0 if it reports none. */
   readonly newestEpoch: number;
@@ -42,8 +42,8 @@ interface Wait {
 }
 
 /**
- * The compaction limit for a store that has been replaced. It lets every epoch be compacted except the store's newest one for each
- * key, because the store might come back.
+ * The compaction limit for a store that has been replaced. All of its epochs may be compacted except the newest one of each key,
+ * which is kept in case the store comes back.
  */
 const allButTheNewest = lastEpoch - 1;
 /** The maximum number of unknown stores tracked at once. Any others are recorded later. */
@@ -63,7 +63,10 @@ export class CompleteHistory {
     this.#rules = rules;
   }
 
-  /** Implements `CompleteTo`. A store that no member has reported is either new or gone, and is tracked as unknown. */
+  /**
+   * Implements `CompleteTo`. If no member has reported this replica ID, the store is either new or gone, so it is tracked as
+   * unknown.
+   */
   completeTo(replica: number): number {
     const epoch = this.#complete.get(replica);
     if (epoch !== undefined) return epoch;
@@ -75,12 +78,12 @@ export class CompleteHistory {
     return this.#wait?.step;
   }
 
-  /** Whether an exchange with the peer that started now would help complete the current step. */
+  /** Returns true if starting an exchange with the peer now would help complete the current step. */
   waitsFor(peer: string, nowMs: number): boolean {
     return this.#wait === undefined || (nowMs > this.#wait.sinceMs && !this.#wait.compared.has(peer));
   }
 
-  /** Records the current store of a node, which may be this node. */
+  /** Records which store a node currently uses. The node may be a peer or this node. */
   isStoreOf(node: string, replica: number, newestEpoch: number): void {
     const before = this.#stores.get(node);
     if (before !== undefined && before !== replica) this.#newest.set(before, allButTheNewest);
@@ -124,7 +127,8 @@ export class CompleteHistory {
       const isBack = epoch === allButTheNewest && this.#newest.get(replica) !== allButTheNewest;
       if (epoch > (this.#complete.get(replica) ?? 0) && !isBack) this.#complete.set(replica, epoch);
     }
-    // All members have reported their stores after these IDs were first seen, so any store that is still unknown must be gone.
+    // Every member has reported its store since these IDs were first seen, so any ID that is still unknown belongs to a store that
+    // is gone.
     for (const replica of wait.unknown)
       if (this.#unknown.delete(replica)) this.#newest.set(replica, allButTheNewest);
     this.#begin(nowMs, lost);

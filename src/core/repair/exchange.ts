@@ -24,13 +24,13 @@ export interface TreeShape {
 }
 
 export type ExchangeStep =
-  /** Fetch the child hashes of these parents from both sides and pass them to `told`. Levels 0 and 1 have no parents. */
+  /** Fetch the child hashes of `parents` from both replicas and pass them to `told`. `parents` is empty at levels 0 and 1. */
   | { readonly kind: 'ask'; readonly level: TreeLevel; readonly parents: readonly number[] }
   /** The keys under these leaves differ. `partition` is an index into the shared partitions. */
   | { readonly kind: 'differ'; readonly partition: number; readonly leaves: readonly number[] }
   | { readonly kind: 'done' };
 
-/** The maximum number of parents per request. With 64 children each, a response is at most 32 KiB. */
+/** The maximum number of parent nodes per request. Each has up to 64 children, so a response is at most 32 KiB. */
 export const parentsMax = 64;
 
 type Ask = Extract<ExchangeStep, { kind: 'ask' }>;
@@ -112,7 +112,7 @@ export class Exchange {
           count: Math.min(groupSize, partitions - group * groupSize),
         }));
       case 3:
-        // Each partition numbers its leaves from 0, so offset `first` by the partition to make the indexes unique.
+        // Leaves are numbered from 0 within each partition, so add the partition's offset to make the indexes unique.
         return parents.map((partition) => ({ first: partition * leaves, count: leaves }));
     }
   }
@@ -150,7 +150,7 @@ function sameHash(a: Uint8Array, b: Uint8Array, offset: number): boolean {
   return true;
 }
 
-/** Whether partitions are moving to new replicas. False in the cleanup phase, when the new replicas already have their history. */
+/** Whether partitions are moving to new replicas. False in the cleanup phase, because the data has been transferred by then. */
 export function isTransferring({ change }: Pick<ClusterMap, 'change'>): boolean {
   return change?.step === 'copy' || change?.step === 'both';
 }

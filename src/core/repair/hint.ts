@@ -16,9 +16,9 @@ export function isLeaving({ present, change }: ChangingMap, self: NodeId): boole
 }
 
 /**
- * Returns the lost members whose hints must be redirected to other nodes. In the cleanup phase, only a leaving node redirects such
- * hints. Every other node keeps them, because a lost member that is still a replica will be replaced later. Its replacement will
- * need the hints, which count as copies of acknowledged writes.
+ * Returns the lost members whose hints must be redirected to other nodes. In the cleanup phase, only a node that is leaving the
+ * cluster redirects these hints. The other nodes keep them, because they count as copies of acknowledged writes. A lost member that
+ * is still a replica will be replaced later, and its replacement will need them.
  */
 export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
   if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
@@ -46,7 +46,9 @@ export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners 
 
 /** Durable watermarks of the store that receives a hint. */
 export interface HintMarks {
-  /** The receiver's latest watermark that the sender knew of when storing the hint, or 0 if the sender didn't know of any. */
+  /**
+   * The receiver's latest watermark, as known to the sender when it stored the hint. It is 0 if the sender knew of no watermark.
+   */
   readonly receiverMark: number;
   /** A hint whose `receiverMark` is below this value may be older than a tombstone that was collected in the key's partition. */
   readonly collectedMark: number;
@@ -55,8 +57,8 @@ export interface HintMarks {
 }
 
 /**
- * Whether a store must reject a hint, because the hint might resurrect a deleted value. `outlivesCollected` says whether the hint
- * is provably newer than all collected tombstones. That callback decodes the record, so it runs only if the watermarks are
+ * Returns true if a store must reject a hint because it might resurrect a deleted value. `outlivesCollected` returns true if the
+ * hint is provably newer than all collected tombstones. It has to decode the record, so it is called only if the watermarks are
  * inconclusive.
  */
 export function isHintOutdated(
@@ -64,7 +66,7 @@ export function isHintOutdated(
   outlivesCollected: () => boolean,
 ): boolean {
   if (receiverMark < collectedMark && !outlivesCollected()) return true;
-  // A watermark that predates this store means that the hint was meant for the node's previous store. Anti-entropy will bring this
-  // store up to date instead.
+  // If the hint's watermark predates the creation of this store, the hint was meant for the node's previous store. Reject it, and
+  // let anti-entropy bring this store up to date.
   return receiverMark !== 0 && receiverMark < bornMark;
 }

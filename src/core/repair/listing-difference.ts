@@ -79,7 +79,7 @@ export class ListingDifference {
     for (;;) {
       const ours = own.entries[own.position];
       const other = theirs.entries[theirs.position];
-      // A side is exhausted only if it also has no further page.
+      // If either listing has reached the end of its page but has more pages, stop until the next page arrives.
       if ((ours === undefined && own.more) || (other === undefined && theirs.more)) return differing;
       if (ours === undefined && other === undefined) return differing;
       this.#compared++;

@@ -21,7 +21,7 @@ export const leavesPerPartition = 64;
 export const partitionsPerGroup = 64;
 /** The size of a hash on the wire and on disk, where it is big-endian. */
 export const treeHashBytes = 8;
-/** The maximum number of parents in one request. */
+/** The maximum number of tree nodes whose child hashes can be fetched in one request. */
 export const treeParentsMax = 1_024;
 
 /** A level of the tree: 0 is the root, 1 holds groups of partitions, 2 holds partitions and 3 holds leaves. */
@@ -70,8 +70,9 @@ function finish(hash: number): number {
 const wordsPerPartition = 2 * leavesPerPartition;
 
 /**
- * The leaves of many partitions, stored contiguously. Consecutive writes rarely hit the same partition, so cache misses dominate
- * their cost. A separate object and array per partition would touch twice as many cache lines.
+ * The leaves of many partitions, stored contiguously. Consecutive writes rarely hit the same partition, so the cost of updating a
+ * tree is dominated by CPU cache misses. With a separate object and array per partition, each update would touch twice as many
+ * cache lines.
  */
 export class TreeTable {
   readonly #leaves: Uint32Array;

@@ -19,7 +19,10 @@ import { type HandshakeStore, isSameProcess, type StoreProcess } from '../member
 
 /** A successful exchange. */
 export interface EndedExchange {
-  /** A time just before the exchange read its first hash. Every record that arrived before this time was on disk by that read. */
+  /**
+   * A timestamp taken just before the exchange read its first hash. All records that arrived earlier were already on disk when that
+   * hash was read.
+   */
   readonly startedAtMs: number;
   readonly endedAtMs: number;
   /** The peer process that served the whole exchange. */
@@ -59,12 +62,18 @@ export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 
 /** The minimum spacing of retained exchanges, as a fraction of the grace period. */
 const spacingPart = 1 / 16;
-/** The delay between relying on an exchange and deleting the records that it confirmed, as a fraction of the grace period. */
+/**
+ * How long after an exchange reaches the "relied on" stage its confirmed records become deletable, as a fraction of the grace
+ * period.
+ */
 const settlePart = 1 / 8;
-/** The maximum length of the `maturing` and `relied` lists. Fewer exchanges than this are retained in 1.5 grace periods. */
+/** The maximum length of the `maturing` and `relied` lists. Given the minimum spacing, this covers more than 1.5 grace periods. */
 export const exchangesKeptMax = 64;
 
-/** Adds an exchange that just ended. Returns `kept` unchanged if it started too soon after the last one, or the list is full. */
+/**
+ * Adds an exchange that just ended. Returns `kept` unchanged if the exchange started too soon after the previous one, or if the
+ * list is full.
+ */
 export function withEnded(kept: PeerExchanges, ended: EndedExchange, graceMs: number): PeerExchanges {
   const last = kept.maturing.at(-1) ?? kept.relied.at(-1);
   if (last !== undefined && ended.startedAtMs - last.startedAtMs < graceMs * spacingPart) return kept;
@@ -97,15 +106,15 @@ export function matureExchange(
   nowMs: number,
   graceMs: number,
 ): MaturingExchange | undefined {
-  // The watermark may have been recorded late. Hints that were stored just before it was recorded need time to arrive, so also wait
-  // until the watermark is half a grace period old.
+  // The watermark may have been recorded late, so also wait until it is half a grace period old. This gives hints that were stored
+  // just before the watermark time to arrive.
   return kept.maturing.findLast(
     (each) =>
       each.ownMark > 0 && nowMs >= each.endedAtMs + graceMs && nowMs >= each.ownMarkAtMs + graceMs / 2,
   );
 }
 
-/** Starts relying on a mature exchange. Its fence must already be durable. */
+/** Moves a mature exchange to the "relied on" stage. The fence for the peer's store must already be durable. */
 export function relyOn(
   kept: PeerExchanges,
   mature: MaturingExchange,
@@ -136,7 +145,7 @@ export function settledExchange(
   return kept.relied.findLast((each) => isSettledBy(each, nowMs, graceMs));
 }
 
-/** Whether the store that a handshake describes still has all the data that it had when the exchange ended. */
+/** Returns true if the peer's store, as reported in its handshake, still has all the data that it had when the exchange ended. */
 export function stillHolds(
   ended: Pick<EndedExchange, 'process' | 'peerMark'>,
   store: HandshakeStore,

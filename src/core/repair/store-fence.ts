@@ -28,8 +28,8 @@ export function stricterFence(one: Fence | undefined, other: Fence): Fence {
 const completeMark = Number.MAX_SAFE_INTEGER;
 
 /**
- * Returns a fence that always rejects the store. This fence is set on a replaced store once tombstone collection relies on an
- * exchange with the store that replaced it.
+ * Returns a fence that no watermark can pass. It permanently rejects a replaced store, and is set as soon as tombstone collection
+ * relies on an exchange with the replacement.
  */
 export function completeFence(replicaId: number): Fence {
   return { process: { replicaId, generation: 0, openedAtMark: 0 }, mark: completeMark };
@@ -45,11 +45,11 @@ export function newestOpenFence(fences: Iterable<Fence | undefined>): Fence | un
 }
 
 /**
- * Whether the store in a handshake has been rolled back past an exchange that tombstone collection has relied on.
+ * Returns true if the connecting store has been rolled back to a point before an exchange that tombstone collection relied on.
  *
- * `ofNode` is the newest fence for any of the connecting node's stores. It catches an old disk that was replaced and later
- * reinstalled, even if that disk has no fence of its own. Watermarks follow the node's wall clock, so the old disk has a lower
- * watermark than its replacement. A store with no watermark is new and empty.
+ * `ofNode` is the newest fence for any of the connecting node's stores. It detects an old disk that was replaced and later
+ * reinstalled, even if that disk has no fence of its own. This works because watermarks are based on the node's wall clock, so the
+ * old disk has a lower watermark than its replacement. A store with no watermark is new and empty.
  */
 export function isOutdated(
   store: HandshakeStore,
@@ -63,7 +63,7 @@ export function isOutdated(
   }
   const own = fenceOf(store.replicaId);
   if (own !== undefined && !isSameProcess(own.process, store) && store.openedAtMark < own.mark) return true;
-  // If the store's current ID has a fence, its former ID was already checked before that fence was set.
+  // If the store's current ID has a fence, skip its former ID, which was checked before that fence was set.
   if (store.formerReplicaId === 0 || own !== undefined) return false;
   const former = fenceOf(store.formerReplicaId);
   return former !== undefined && store.formerMark < former.mark;

@@ -29,7 +29,7 @@ export interface Death {
   readonly ttlMicros: number;
 }
 
-/** Returns when a record dies, or `undefined` if one of its versions never expires. */
+/** Returns when all of a record's versions will be deleted or expired, or `undefined` if one of them never expires. */
 export function deathOf({ versions, state }: Pick<VersionedRecord, 'versions' | 'state'>): Death | undefined {
   let deadSinceMicros = 0;
   let ttlMicros = 0;
@@ -60,7 +60,7 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
   const reader = new ByteReader(bytes);
   const format = reader.u8();
   if (format < 1 || format > newestFormat) return undefined;
-  // If the vector clock has compacted entries, decode it instead of skipping it, because it's needed to parse the versions.
+  // A vector clock with compacted entries can't be skipped, because parsing the versions requires the decoded clock.
   const clock = format % 2 === 0 ? readClosedClock(reader) : undefined;
   for (let left = clock === undefined ? reader.varint() : 0; left > 0; left--) {
     reader.skip(8);
@@ -102,13 +102,19 @@ const requestIdLength = 16;
 
 /** A tombstone's arrival time, which comes from the index, and the cutoff times, which come from the exchange log. */
 export interface TombstoneTimes {
-  /** When this exact record arrived on this node. If the time is unknown, the record is treated as having just arrived. */
+  /** When the record's current state arrived on this node. If unknown, the record is treated as having just arrived. */
   readonly arrivedAtMs: number | undefined;
   /** Records that arrived before this time are on every other replica. `undefined` if some replica has never synced. */
   readonly confirmedBeforeMs: number | undefined;
-  /** Like `confirmedBeforeMs`, but a grace period has passed and the fences are durable. */
+  /**
+   * Records that arrived before this time have been on every other replica for a grace period, and the fences for those replicas
+   * are durable.
+   */
   readonly collectableBeforeMs: number | undefined;
-  /** Like `collectableBeforeMs`, but the other replicas have also had time to start reporting these keys as absent. */
+  /**
+   * Records that arrived before this time have been collectable long enough for the other replicas to start reporting their keys as
+   * absent.
+   */
   readonly deletableBeforeMs: number | undefined;
 }
 
@@ -145,10 +151,12 @@ export function isDeletable(death: Death, times: TombstoneTimes, rules: Tombston
 }
 
 /**
- * Whether the record is provably not superseded by any collected tombstone. `diedMicros` is an upper bound on the time of death of
- * those tombstones. Under last-write-wins, all versions must have been written after that time. Under other policies, that isn't
- * enough, because a fast clock could make an old version look new. Each version's dot must then also satisfy `isNeverCollected`,
- * which means that a tombstone covering the dot is never collected.
+ * Returns true if it is certain that no collected tombstone supersedes the record. Every collected tombstone was deleted or expired
+ * by `diedMicros`.
+ *
+ * Under last-write-wins, it's enough that all versions were written after that time. Under other policies, a fast clock could make
+ * an old version look new, so each version's dot must also satisfy `isNeverCollected`. That callback returns true if a tombstone
+ * that covers the dot is never collected.
  */
 export function outlivesCollected(
   { clock, versions, state }: VersionedRecord,

@@ -25,7 +25,10 @@ export interface ListedPage<Listed extends ListedRecord = ListedRecord> {
 export type JoinedRecord<Listed extends ListedRecord = ListedRecord> =
   /** All replicas hold this record. */
   | { readonly kind: 'equal'; readonly record: Listed }
-  /** The replicas differ, so the key must be read. `mayBeLive` is false if just one replica has a record and it isn't live. */
+  /**
+   * The replicas disagree, so the key must be read. `mayBeLive` is false if only one replica has a record and that record isn't
+   * live.
+   */
   | { readonly kind: 'differ'; readonly key: Uint8Array; readonly mayBeLive: boolean };
 
 export interface JoinedPages<Listed extends ListedRecord = ListedRecord> {

@@ -90,7 +90,7 @@ export function lastOfThrough({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to.subarray(0, -1);
 }
 
-/** Returns a record key for which `rangeAfter` is empty. */
+/** Returns a record key that marks the end of the range in scan order. A scan that resumes after this key finds nothing. */
 export function endOfRange({ from, to, reverse }: RecordRange): Uint8Array {
   return reverse === true ? from : to;
 }

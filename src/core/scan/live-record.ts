@@ -1,4 +1,4 @@
-/** Scans run this check on every record, so it decodes the record only when necessary. */
+/** Checks whether an encoded record has a live value. Scans check every record, so records are decoded only when necessary. */
 
 import { isLive, type VersionedRecord } from '../causality/record.ts';
 import { decodeRecord } from '../causality/record-codec.ts';

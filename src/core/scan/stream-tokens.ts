@@ -46,7 +46,10 @@ export class StreamTokens<Place> {
     this.#crc32 = crc32;
   }
 
-  /** Returns the scope for `encode` and `decode`. A token is valid only for requests with the same `target`. */
+  /**
+   * Hashes `target` and the cluster ID into the scope to pass to `encode` and `decode`. A token is valid only for requests with the
+   * same `target`.
+   */
   scopeOf(target: Uint8Array): Uint8Array {
     const bound = new Uint8Array(this.#clusterId.length + 1 + target.length);
     bound.set(this.#clusterId);

@@ -29,7 +29,9 @@ export function nodeNameProblem(
   return `the certificate names ${presented.join(', ') || 'nothing'} instead of ${JSON.stringify(expected)} (tls.node_name)`;
 }
 
-/** `wanted` may contain `idPattern` in place of the cluster or the ID. */
+/**
+ * Returns true if one of the names matches `wanted`, which may contain `idPattern` as a wildcard for the cluster or the node ID.
+ */
 function isNamed({ dns, uris, addresses }: AlternativeNames, wanted: string): boolean {
   const pattern = new RegExp(
     `^${wanted

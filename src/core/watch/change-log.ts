@@ -11,7 +11,7 @@ import { type PartitionId, partitionId } from '../identity.ts';
 
 /** A chunk of the log. When the log is full, the oldest segment is evicted as a whole. */
 interface Segment {
-  /** The position of its first change. */
+  /** The position of the segment's first change. */
   readonly first: number;
   readonly bytes: Uint8Array;
   /** The byte offset of every 64th change, so that a reader can seek without scanning the segment. */
@@ -82,7 +82,10 @@ export class ChangeLog {
     return this.#end;
   }
 
-  /** Visits up to `changesMax` changes after `position`, which the log must still cover. Returns the position of the last one. */
+  /**
+   * Visits up to `changesMax` changes after `position`, and returns the position of the last one visited. The log must still hold
+   * all changes after `position`.
+   */
   readAfter(position: number, changesMax: number, show: ShowChange): number {
     assert(this.reachesBackTo(position), 'the log covers the read position');
     const last = Math.min(this.#end, position + changesMax);

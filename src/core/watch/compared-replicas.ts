@@ -15,7 +15,7 @@ export interface ComparedReplica {
   readonly begunAtMicros: number | undefined;
   /** All changes up to this position were on the local disk when the exchange began. Undefined if unknown. */
   readonly heldTo: number | undefined;
-  /** The end of the log when the exchange finished. */
+  /** The log's end position when the exchange finished. */
   readonly endedAt: number;
   /**
    * A position in the peer's log. All changes up to this position were on the peer's disk before the exchange read its first hash.

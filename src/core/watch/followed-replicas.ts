@@ -34,7 +34,10 @@ export function chooseReplicas(
   return chosen;
 }
 
-/** Returns the list index of each partition's followed replica, or `undefined` if some partition has no replica in the list. */
+/**
+ * Assigns each partition to a replica in `list`, and returns that replica's index for each partition. Returns `undefined` if some
+ * partition has no replica in the list.
+ */
 export function planOf(
   list: readonly NodeId[],
   partitions: readonly PartitionId[],
@@ -51,8 +54,9 @@ export function planOf(
 }
 
 /**
- * Returns a checksum of the assignment of partitions to replicas, for use in resume tokens. A new cluster map may assign a
- * partition to a different replica in the same list. That replica's log can't tell the watch which changes it missed.
+ * Returns a checksum of the assignment of partitions to replicas. Resume tokens use it to detect that a new cluster map has
+ * assigned a partition to a different replica in the same list. The watch can't tell from that replica's log which changes it
+ * missed.
  */
 export function planSum(plan: Uint16Array, crc32: Crc32): number {
   const bytes = new Uint8Array(plan.length * 2);
@@ -64,8 +68,8 @@ export function planSum(plan: Uint16Array, crc32: Crc32): number {
 }
 
 /**
- * Returns how many peers must also hold a replica's data so that every QUORUM read sees that data. A QUORUM read skips up to N -
- * `quorum` replicas, where N is `copies`, so the data must be on that many peers as well as on the original replica.
+ * Returns how many peers must also hold a replica's data so that every QUORUM read sees that data. A QUORUM read can skip up to
+ * `copies - quorum` replicas, so the data must be on that many peers as well as on the original replica.
  */
 export function othersNeeded(copies: number, quorum: number): number {
   return copies - quorum;

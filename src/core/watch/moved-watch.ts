@@ -42,7 +42,7 @@ export function moveWatch(
   for (const [at, partition] of partitions.entries()) {
     if (!left.includes(point.places[plan[at] as number] as FollowedPlace)) continue;
     const replicas = replicasOf(partition);
-    // If the watch already follows one of the partition's replicas, the first such replica in the list must take over.
+    // If the watch already follows one of the partition's replicas, the partition must move to the first such replica in the list.
     const taker = [...next.keys()].find((node) => replicas.includes(node));
     const candidates = replicas
       .flatMap((node) => others.get(node) ?? [])
@@ -67,7 +67,7 @@ function aheadOf(
   next: ReadonlyMap<NodeId, unknown>,
 ): readonly LogPlace[] {
   const reported = left.map(({ node, log, readTo }) => ({ node, log, position: readTo }));
-  // Omit replicas that are in the new list. A replica can't lack changes that it sent itself.
+  // Omit the replicas that the watch still follows, because a replica always has the changes that it sent.
   return laterPlaces(before, reported).filter(({ node }) => !next.has(node));
 }
 
@@ -77,9 +77,9 @@ export interface ReportedPlaces {
 }
 
 /**
- * Returns a failover position for each of the other replicas. `sharing` maps each of those nodes to the list indexes of the
- * followed replicas that share a partition with it. All of those followed replicas must have reported a position for the node, or
- * the node is omitted. If they report different positions, the earliest one is used.
+ * Returns a failover position for each node in `sharing`, which maps a node to the followed replicas that share a partition with it
+ * (as indexes into `followed`). A node is omitted unless all of those replicas have reported a position for it. If they report
+ * different positions, the earliest one is used.
  */
 export function placesOfOthers(
   followed: readonly ReportedPlaces[],

@@ -23,7 +23,7 @@ export interface MessageSenderDependencies {
   readonly hasEnded: () => boolean;
   /** Called when the queue empties after `send` returned false. */
   readonly drained: () => void;
-  /** Charges bytes that the client has not read yet to admission control. */
+  /** Counts bytes that the client has not read yet toward the admission control limit. */
   readonly hold: (bytes: number) => void;
   readonly release: (bytes: number) => void;
 }

@@ -42,7 +42,7 @@ export function unaryCalls(
   };
 }
 
-/** The parsed headers of a plain call. Calls with the same headers share one plan. */
+/** The parsed headers of a plain unary call. Calls with the same headers share this object. */
 interface UnaryPlan {
   readonly path: string;
   readonly take: TakeUnaryCall;
@@ -78,7 +78,7 @@ function unaryPlan(
         break;
       case 'grpc-timeout': {
         const ms = timeoutMsOf(value);
-        // Leave a malformed or duplicate header to grpc-js.
+        // Fall back to grpc-js if the header is malformed or duplicated.
         if (ms === undefined || timeoutMs !== Number.POSITIVE_INFINITY) return undefined;
         timeoutMs = ms;
         break;

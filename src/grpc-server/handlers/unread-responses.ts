@@ -12,7 +12,7 @@ export interface UnreadResponse {
   readonly stream: CallStream;
 }
 
-/** How often a full node checks for stalled clients. */
+/** How often to check for stalled clients while the node is at capacity. */
 const checkMs = 1_000;
 
 export class UnreadResponses {

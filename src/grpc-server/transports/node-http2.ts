@@ -108,7 +108,7 @@ function endSessionWhenOld(
     env,
     {
       shutdown() {
-        // The session may already be destroyed, because its `close` event fires slightly later.
+        // A session is destroyed slightly before its `close` event fires, so it may already be gone.
         if (session.destroyed) return;
         session.goaway(constants.NGHTTP2_NO_ERROR, windowMax, Buffer.from('max_age'));
         session.close();

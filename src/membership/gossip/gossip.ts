@@ -214,7 +214,8 @@ export class Gossip {
       if (conversation.askedMs === undefined) throw new MalformedError('a response without a request');
       conversation.askedMs = undefined;
       exchange.counted.exchanges++;
-      // Send the requested entries before merging the received ones, because the request is based on this node's unmerged state.
+      // Send the requested entries before merging the received ones, because the peer based its request on this node's state before
+      // the merge.
       const given = digests === undefined ? [] : exchange.give(digests);
       if (given.length > 0) conversation.dialer.send(this.#encode({ deltas: given }));
       if (deltas !== undefined) exchange.take(deltas);
