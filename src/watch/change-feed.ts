@@ -156,7 +156,7 @@ export class ChangeFeed implements BackgroundService {
     return log;
   }
 
-  /** While the log runs, call this for every record change, synchronously before the change is queued for the disk. */
+  /** While the change log is active, call this synchronously for every record change, before the write is queued. */
   changed({ partition, recordKey }: ChangedPlace): void {
     const log = this.#log;
     if (log === undefined) return;

@@ -86,8 +86,8 @@ export class Watch implements AsyncIterable<WatchEvent> {
   }
 
   /**
-   * The watch has delivered every write that any replica accepted before this time. The value usually lags the current time by 10
-   * to 20 seconds. Undefined if not yet known.
+   * The watch has delivered every write that any replica accepted between the start of the watch and this time. The value usually
+   * lags the current time by 10 to 20 seconds. Undefined if not yet known.
    */
   get completeUntil(): Date | undefined {
     return this.#completeUntil;

@@ -1,4 +1,4 @@
-/** OperationService: starts, reports and cancels long-running repairs and range deletions. */
+/** OperationService: starts, monitors and cancels long-running repairs and range deletions. */
 
 import { status } from '@grpc/grpc-js';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';

@@ -168,7 +168,7 @@ export class WriteCore {
     return this.#silentBits === 0;
   }
 
-  /** The response counts of the first group that has too few responses, or of the first group if the level is met. */
+  /** The counts of the first group that is short of responses. If no group is short, the first group's counts. */
   get shortfall(): { readonly required: number; readonly answered: number } {
     const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;

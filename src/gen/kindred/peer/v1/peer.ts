@@ -15,7 +15,7 @@ export const protobufPackage = "kindred.peer.v1";
 
 export const protobufFileName = "kindred/peer/v1/peer.proto";
 
-/** The reason that a record is sent. */
+/** Why a record is being sent. */
 export const Origin = {
   /** ORIGIN_UNSPECIFIED - Never sent. */
   ORIGIN_UNSPECIFIED: 0,
@@ -28,8 +28,8 @@ export const Origin = {
   /** ORIGIN_ANTI_ENTROPY - Anti-entropy found that the replica is stale. */
   ORIGIN_ANTI_ENTROPY: 4,
   /**
-   * ORIGIN_RESTORE - The replica's record is corrupt. This record was read from the other replicas after the corruption was detected,
-   * and may replace it.
+   * ORIGIN_RESTORE - The replica's record is corrupt and may be replaced with this one, which was read from the other replicas after the
+   * corruption was detected.
    */
   ORIGIN_RESTORE: 6,
   UNRECOGNIZED: -1,
@@ -157,7 +157,10 @@ export interface Hello {
    * ID.
    */
   openedAtMark: number;
-  /** The store's previous replica_id, if it took a new one because its directory was copied or rolled back. Otherwise 0. */
+  /**
+   * The store's previous replica_id, if the store generated a new ID because its directory was copied or rolled back.
+   * Otherwise 0.
+   */
   formerReplicaId: number;
   /** The store's watermark under former_replica_id, or 0 if there is none or it's unknown. */
   formerMark: number;
@@ -177,13 +180,13 @@ export interface Hello {
     | string
     | undefined;
   /**
-   * A digest of `configuration` without the addresses of the members. Nodes with equal digests accept each other. Release 0.2.0
-   * omits it.
+   * A digest of `configuration`, excluding the members' addresses. Two nodes have compatible configurations if their
+   * digests match. Release 0.2.0 omits this field.
    */
   layoutDigest?: string | undefined;
 }
 
-/** The response to Hello, in the first frame of the other direction. */
+/** The response to Hello. The receiver sends it in its first frame. */
 export interface HelloReply {
   /** Whether the receiver accepts the caller. If false, the receiver closes the stream after this frame. */
   accepted: boolean;
@@ -303,14 +306,14 @@ export interface MergeRecord {
   key: Uint8Array;
   /** The record, up to 8 MiB. */
   record: Uint8Array;
-  /** The reason that the record is sent. */
+  /** Why the record is being sent. */
   origin: Origin;
   /** Syncs the record to disk before replying. */
   sync: boolean;
   /**
-   * For ORIGIN_HINT, the receiver's latest known stored_mark at the time the hint was stored, or 0 if unknown. A
-   * receiver that has garbage-collected tombstones since then rejects the hint, because the hint may be older than
-   * those deletions.
+   * For ORIGIN_HINT, the receiver's last known stored_mark when the hint was stored, or 0 if unknown. If the receiver
+   * has garbage-collected tombstones since then, it rejects the hint, because the hint may be older than those
+   * deletions.
    */
   receiverMark: number;
 }
@@ -356,7 +359,7 @@ export interface ReadTree {
   changing: boolean;
 }
 
-/** Requests the keys and digests under some leaves of one partition. */
+/** Requests the keys and digests in the given leaves of a partition's Merkle tree. */
 export interface ListLeaf {
   /** The owner class of the buckets. See ReadTree. */
   replication: number;
@@ -381,9 +384,12 @@ export interface EndComparison {
   replication: number;
 }
 
-/** Sends the sender's cluster map and requests the receiver's. It works even if the two nodes have different maps. */
+/** Exchanges cluster maps with the receiver. This call is allowed even if the two nodes have different maps. */
 export interface TellMap {
-  /** The encoded map, for a receiver that has an older one. Empty if the sender only requests the receiver's map. */
+  /**
+   * The sender's encoded map, sent when the receiver's map is older. Empty if the sender only wants to fetch the
+   * receiver's map.
+   */
   map: string;
 }
 
@@ -400,7 +406,7 @@ export interface VoteOnMap {
   map: string;
 }
 
-/** Asks which work a node must finish before the membership change can move to its next phase. */
+/** Asks a node what work it has left before the membership change can move to the next phase. */
 export interface ReadChange {
 }
 
@@ -410,7 +416,10 @@ export interface ReadRange {
   partition: number;
   /** Starts after this record key. If it's empty, starts at the first key. */
   after: Uint8Array;
-  /** The target size of the reply in bytes, up to 4 MiB. The record that reaches this size is the last one returned. */
+  /**
+   * The target size of the reply in bytes, up to 4 MiB. The replica stops adding records once the reply reaches this
+   * size.
+   */
   bytesMax: number;
 }
 
@@ -431,7 +440,7 @@ export interface AskOwner {
   record: Uint8Array;
   /** Returns only the record's version. */
   stampOnly: boolean;
-  /** If the write repairs a corrupt record, that record's OwnerAnswer.damage. Otherwise 0. */
+  /** If this write repairs a corrupt record, the corruption ID from OwnerAnswer.damage. Otherwise 0. */
   mends: number;
   /** The version of the tombstone. */
   stamp: number;
@@ -447,13 +456,13 @@ export interface AskOwner {
   leaderProcess: number;
 }
 
-/** The step to execute. Fields that a step doesn't mention are 0 or empty. */
+/** The step to execute. Request fields that the step doesn't use are 0 or empty. */
 export const AskOwner_Step = {
   /** STEP_UNSPECIFIED - Never sent. */
   STEP_UNSPECIFIED: 0,
   /**
-   * STEP_PROMISE - Promises the leader to reject ballots lower than `round`. The promise covers the keys of `partition` in buckets
-   * whose replication factor is `replication`.
+   * STEP_PROMISE - Asks the acceptor to promise that it will reject ballots lower than `round`. The promise covers the keys of
+   * `partition` in buckets whose replication factor is `replication`.
    */
   STEP_PROMISE: 1,
   /** STEP_SHOW - Returns the record of `key`. */
@@ -595,8 +604,8 @@ export interface ReplicaReply {
 }
 
 /**
- * Follows changes to a range of records, for a client that watches them through another node. The requesting node
- * tracks the position, and the replica keeps no state.
+ * Reads changes to a range of records on behalf of a client's watch on another node. The requesting node tracks the
+ * watch's position, so the replica keeps no state.
  */
 export interface FollowChanges {
   /** The step. */
@@ -611,11 +620,11 @@ export interface FollowChanges {
   log: number;
   /** The watch's position in the log. */
   position: number;
-  /** The time that the replica may wait, up to 10,000 milliseconds. */
+  /** The maximum time to wait in milliseconds, up to 10,000. */
   waitMs: number;
-  /** For LIST, the partition in which to continue. */
+  /** For LIST, the partition to resume from. */
   partition: number;
-  /** For LIST, the last record key that was returned from the partition. Empty for none. */
+  /** For LIST, the last record key returned from that partition so far. Empty to start at the beginning. */
   after: Uint8Array;
 }
 
@@ -707,19 +716,19 @@ export interface FollowedChanges {
    */
   entries: RangeEntry[];
   /**
-   * A timestamp, or 0 if unknown. A watch at `position` has seen all the data that the partitions' replicas held at
-   * that time.
+   * A timestamp, or 0 if unknown. Once a watch reaches `position`, it has seen all the data that the replicas of these
+   * partitions held at this timestamp.
    */
   knownUntil: number;
   /** For SETTLE, true if enough replicas have the changes. For LIST, true if these were the last records. */
   done: boolean;
-  /** For LIST, the partition in which to continue. */
+  /** For LIST, the partition that the next request should resume from. */
   partition: number;
-  /** For LIST, the record key after which to continue. */
+  /** For LIST, the next request should resume after this record key. */
   after: Uint8Array;
   /**
-   * For READ, positions in the logs of other replicas. A watch at `position` has also seen all changes up to these
-   * positions.
+   * For READ, positions in the logs of other replicas. Once a watch reaches `position` in this log, it has also seen
+   * all changes up to these positions in the other logs.
    */
   others: LogPlace[];
   /** The log's end position when the records were read. The records may include changes up to this position. */
@@ -748,11 +757,11 @@ export interface OwnerAnswer {
   floor: number;
   /** The ballot that the acceptor has promised. */
   round: number;
-  /** The store of the leader that received the promise, or 0 if unknown. See AskOwner. */
+  /** The replica ID of the leader that the promise was made to, or 0 if unknown. See AskOwner.leader_store. */
   leaderStore: number;
-  /** The process of that leader. See AskOwner. */
+  /** The Hello.generation of that leader's process. See AskOwner.leader_process. */
   leaderProcess: number;
-  /** For KIND_DAMAGED, a permanent, unique ID that identifies this instance of corruption. */
+  /** For KIND_DAMAGED, a unique ID for this occurrence of corruption. The ID never changes. */
   damage: number;
 }
 
@@ -830,7 +839,7 @@ export interface KeyLed {
   led: boolean;
   /** An encoded kindred.v1.OperationResult. */
   result: Uint8Array;
-  /** The node ID of the leader, as far as the receiver knows. Empty if it knows of no leader. */
+  /** The node ID of the leader, or empty if the receiver doesn't know which node is the leader. */
   leader: string;
   /** That leader's ballot, or 0 if unknown. */
   round: number;
@@ -860,7 +869,7 @@ export interface MapVote {
 
 /** A node's progress in a membership change. */
 export interface ChangeProgress {
-  /** The version of the node's cluster map. The other fields refer to the phase of that map. */
+  /** The version of the node's cluster map. The other fields describe the phase that this map is in. */
   number: number;
   /** The replica ID of the node's store. */
   store: number;
@@ -879,11 +888,12 @@ export interface ChangeProgress {
   /** The free space on the data directory's disk in bytes, or 0 if unknown. */
   diskFree: number;
   /**
-   * The newest epoch such that the node has no pending hint for a write that its store coordinated in or before that
-   * epoch. Epochs are numbered across all of the store's replica IDs. Set only in the cleanup phase. 0 if unknown.
+   * The node has no pending hints for writes that its store coordinated in this epoch or earlier. This is the highest
+   * such epoch, or 0 if unknown. Epochs are numbered across all of the store's replica IDs. Set only in the cleanup
+   * phase.
    */
   settledEpoch: number;
-  /** A map version. The node has dropped the data of every bucket that was deleted in or before that version. */
+  /** The node has dropped the data of every bucket that was deleted in this map version or earlier. */
   droppedUpTo: number;
   /**
    * True if the store has completed anti-entropy with all other replicas of its linearizable keys under this map. The
@@ -948,16 +958,19 @@ export interface LeafEntry {
 export interface ComparisonEnded {
   /** The durable watermark of the replica's store after the exchange. */
   storedMark: number;
-  /** The tombstones that the replica has garbage-collected, by partition. Sent only during a membership change. */
+  /**
+   * For each partition, a summary of the tombstones that the replica has garbage-collected. Sent only during a
+   * membership change.
+   */
   collected: CollectedPartition[];
   /**
-   * The fences that keep outdated stores from resurrecting those deleted values. Sent to nodes that are gaining
-   * partitions from the replica.
+   * Fences that stop outdated stores from resurrecting values whose tombstones were garbage-collected. Sent to nodes
+   * that are gaining partitions from the replica.
    */
   fences: StoreFence[];
-  /** The replica ID in the dots that the store assigns. Older releases send 0. */
+  /** The replica ID that the store uses when it assigns dots. Older releases send 0. */
   replica: number;
-  /** The newest epoch that the store has opened under that ID, for any key, or 0 for none. */
+  /** The highest epoch that the store has started with that replica ID, across all keys, or 0 for none. */
   newestEpoch: number;
   /** Whether the replica has pending hints for any node. */
   keepsHints: boolean;
@@ -974,20 +987,20 @@ export interface ToldPromise {
   partition: number;
   /** The promised ballot. See OwnerAnswer. */
   round: number;
-  /** The leader's store. See OwnerAnswer. */
+  /** Identifies the leader's store. See OwnerAnswer.leader_store. */
   leaderStore: number;
-  /** The leader's process. See OwnerAnswer. */
+  /** Identifies the leader's process. See OwnerAnswer.leader_process. */
   leaderProcess: number;
   /** The revision floor. See OwnerAnswer. */
   floor: number;
 }
 
 /**
- * The oldest state of a store that peers accept. An earlier state may contain values whose tombstones were
- * garbage-collected.
+ * Makes peers reject a store that was rolled back past a given point. Such a store may still contain deleted values
+ * whose tombstones were garbage-collected.
  */
 export interface StoreFence {
-  /** The node that has or had the store. */
+  /** The ID of the node that the store belongs to. The node may no longer be using this store. */
   nodeId: string;
   /** The replica ID of the store. */
   replicaId: number;
@@ -1039,8 +1052,8 @@ export interface FoundWrite {
 }
 
 /**
- * The reason that a call failed. Nothing was changed, except that after STORAGE_FAILED it's unknown whether a merge was
- * applied.
+ * Describes a failed call. A failed call changes nothing, except that a merge that fails with STORAGE_FAILED may or may
+ * not have been applied.
  */
 export interface ReplicaError {
   /** The kind of failure. */
@@ -1208,11 +1221,14 @@ export interface GossipResponse {
   hello:
     | HelloReply
     | undefined;
-  /** The entries that the sender of the digests lacks. */
+  /** The entries that the requesting node is missing. */
   deltas:
     | Deltas
     | undefined;
-  /** The responding node's digests of the members for which the other node has newer entries. */
+  /**
+   * The responding node's digests for the members whose state it needs to update. The other node should send the newer
+   * entries.
+   */
   wanted: Digests | undefined;
 }
 
@@ -1351,7 +1367,10 @@ export interface ScannedPartition {
   hash: Uint8Array;
   /** Echoes ScanPartition.reverse. Older releases omit this field and always list records in ascending order. */
   reverse: boolean;
-  /** The results for as many partitions of ScanPartition.further as fit. An older release returns none. */
+  /**
+   * The results for the partitions in ScanPartition.further, as many as fit in the reply. Older releases leave this
+   * field empty.
+   */
   further: ScannedPartition[];
 }
 
@@ -1365,7 +1384,7 @@ export interface ScannedRecord {
   digest: Uint8Array;
   /** True if a read would find a value. */
   live: boolean;
-  /** True if the record failed its checksum. Only the key is set then. */
+  /** True if the record failed its checksum. In that case, only the key is set. */
   damaged: boolean;
 }
 
@@ -9523,7 +9542,10 @@ export const JoiningServiceDefinition = {
   name: "JoiningService",
   fullName: "kindred.peer.v1.JoiningService",
   methods: {
-    /** Asks to join the cluster. Streams the current cluster map, and then each new one. Waiting grants no permissions. */
+    /**
+     * Asks to join the cluster. Streams the current cluster map, and then each new one. A node gains no permissions by
+     * making this call.
+     */
     wait: {
       name: "Wait",
       requestType: WaitRequest as typeof WaitRequest,
@@ -9536,7 +9558,10 @@ export const JoiningServiceDefinition = {
 } as const;
 
 export interface JoiningServiceImplementation<CallContextExt = {}> {
-  /** Asks to join the cluster. Streams the current cluster map, and then each new one. Waiting grants no permissions. */
+  /**
+   * Asks to join the cluster. Streams the current cluster map, and then each new one. A node gains no permissions by
+   * making this call.
+   */
   wait(
     request: AsyncIterable<WaitRequest>,
     context: CallContext & CallContextExt,
@@ -9544,7 +9569,10 @@ export interface JoiningServiceImplementation<CallContextExt = {}> {
 }
 
 export interface JoiningServiceClient<CallOptionsExt = {}> {
-  /** Asks to join the cluster. Streams the current cluster map, and then each new one. Waiting grants no permissions. */
+  /**
+   * Asks to join the cluster. Streams the current cluster map, and then each new one. A node gains no permissions by
+   * making this call.
+   */
   wait(
     request: AsyncIterable<DeepPartial<WaitRequest>>,
     options?: CallOptions & CallOptionsExt,
