@@ -95,6 +95,8 @@ function dashAdvice(command: Command, error: string): string {
   const names = command.registeredArguments.map((argument) => argument.name().toUpperCase());
   if (!error.startsWith('error: unknown option') || names.length === 0 || error.includes('Did you mean'))
     return '';
+  if (command.name() === 'lock') return 'Put -- before the command: kindred lock [options] NAME -- COMMAND\n';
+  if (error.includes("'--consistency")) return 'To choose a consistency level, use --level.\n';
   // Other arguments, such as paths and names, rarely begin with a dash, so the user more likely mistyped an option.
   if (!names.some((name) => ['KEY', 'VALUE'].includes(name))) return '';
   const file = names.includes('VALUE') ? ', or pass the value with --file or on standard input' : '';

@@ -46,7 +46,7 @@ const statuses: {
     notApplied(
       status.NOT_FOUND,
       ErrorReason.ERROR_REASON_BUCKET_UNKNOWN,
-      `no bucket "${failure.bucket}": call ListBuckets to see the existing buckets, or create it with "kindred bucket create ${failure.bucket}"`,
+      `no bucket "${failure.bucket}": call ListBuckets to see the existing buckets, or create it with "kindred bucket create ${failure.bucket}" (for locks and conditions, add --set conflict_policy=linearizable)`,
     ),
   'not-enough-replicas': (failure) =>
     notApplied(

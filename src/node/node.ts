@@ -194,7 +194,7 @@ export class Node {
         replica: store.identity.replicaId.toString(16),
         engine: this.config.storage.engine,
       },
-      `node ${this.config.node} is serving clients on ${this.config.listen.host}:${this.addresses.client}`,
+      `node ${this.config.node} serves clients on ${this.config.listen.host}:${this.addresses.client}`,
     );
     const plain = plainPorts(this.config);
     if (plain.length > 0) {

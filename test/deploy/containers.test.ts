@@ -66,7 +66,7 @@ test('the three nodes form a cluster, and the health check detects an unresponsi
       }),
   );
   try {
-    await Promise.all(nodes.map((node) => node.until((line) => line.includes('is serving clients'), 0)));
+    await Promise.all(nodes.map((node) => node.until((line) => line.includes('serves clients'), 0)));
     const httpPorts = ports.slice(6) as readonly number[];
     await expect.poll(async () => (await fetch(`http://127.0.0.1:${httpPorts[0]}/readyz`)).status).toBe(200);
     const statusOf = (port: number): number | null => {

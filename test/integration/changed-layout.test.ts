@@ -84,7 +84,7 @@ test('an empty node adopts a new layout only once the members of the old layout 
     servers.push(conversation);
     return conversation;
   };
-  const serves = (line: string): boolean => line.includes('is serving clients');
+  const serves = (line: string): boolean => line.includes('serves clients');
   const first = ids.map((id) => server(id, 1));
   await Promise.all(first.map((node) => node.until(serves, 0)));
   await Promise.all(first.map((node) => node.end('SIGTERM')));

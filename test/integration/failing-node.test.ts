@@ -99,7 +99,7 @@ test('a restored node stops on SIGTERM while it waits for peers that are down', 
   await using cluster = await RealCluster.plan();
   const [node] = cluster.nodes as readonly [RealNode];
   node.start();
-  await until(async () => node.log.includes('is serving clients'));
+  await until(async () => node.log.includes('serves clients'));
   expect(await node.kill('SIGTERM')).toBe(0);
   // Simulate a restore from a backup.
   cpSync(node.data, `${node.data}-copy`, { recursive: true });

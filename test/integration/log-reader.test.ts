@@ -109,7 +109,7 @@ test.each([
   const child = reader.start([...args, ...warnOfTwo]);
   const ended = new Promise((resolve) => child.once('exit', (code, signal) => resolve(code ?? signal)));
   await expect.poll(() => isReady(base + 200), pollOptions).toBe(true);
-  await expect.poll(() => reader.read(), pollOptions).toContain('is serving clients');
+  await expect.poll(() => reader.read(), pollOptions).toContain('serves clients');
 
   reader.leave();
   await putSiblings(base);

@@ -13,7 +13,7 @@ test('logs no warnings for a staggered first start or a planned restart, but doe
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
   for (const node of cluster.nodes) {
     node.start();
-    await until(async () => node.log.includes('is serving clients'));
+    await until(async () => node.log.includes('serves clients'));
   }
   await cluster.ready();
   expect(await n2.kill('SIGTERM')).toBe(0);

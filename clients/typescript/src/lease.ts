@@ -46,6 +46,8 @@ export interface AcquireOptions<Failure> {
   readonly renewsSlowPut?: boolean;
   /** Called when transient failures begin, once per run of consecutive failures. Not called after `waitMs` has elapsed. */
   readonly onFailing?: (failure: Failure) => void;
+  /** Called if the first attempt finds that another client holds the key, and the wait continues. */
+  readonly onHeld?: () => void;
 }
 
 /** The result when the lease could not be acquired before the wait ended. */
@@ -103,7 +105,14 @@ export class Lease {
 /** Waits until the key is free and acquires it. Retries transient failures and throws all other errors. */
 export async function acquireLease<Failure extends LeaseFailure>(
   key: LeaseKey<Failure>,
-  { ttlMs, waitMs, signal = new AbortController().signal, renewsSlowPut, onFailing }: AcquireOptions<Failure>,
+  {
+    ttlMs,
+    waitMs,
+    signal = new AbortController().signal,
+    renewsSlowPut,
+    onFailing,
+    onHeld,
+  }: AcquireOptions<Failure>,
 ): Promise<Lease | NotAcquired<Failure>> {
   const waitUntilMs = performance.now() + waitMs;
   /** True if an earlier put may have acquired the key. A retry with the same request ID reveals whether it did. */
@@ -140,6 +149,7 @@ export async function acquireLease<Failure extends LeaseFailure>(
     const leftMs = waitUntilMs - performance.now();
     if (leftMs <= 0) return { failure, isUncertain, tries };
     if (failure !== undefined && !wasFailing) onFailing?.(failure);
+    if (failure === undefined && tries === 1) onHeld?.();
     wasFailing = failure !== undefined;
     await pause(Math.min(leftMs, backoffMs(tries, Math.random())), signal);
   }

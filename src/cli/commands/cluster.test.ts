@@ -52,7 +52,7 @@ test('adding a node: status lists it, plan shows what moves, and apply starts th
 
   const planned = await run('plan', '--add', 'n4');
   expect(planned.code).toBe(0);
-  expect(planned.out).toMatch(/^plan 7f3a00 for map version 1: moves \d+ of 192 partition replicas\n/);
+  expect(planned.out).toMatch(/^plan 7f3a00, for map version 1: moves \d+ of 192 partition replicas\n/);
   expect(planned.out).toMatch(/^n4 +0 +(\d+) +\1$/m);
   expect(planned.err).toBe('To apply it: kindred cluster apply 7f3a00 --watch\n');
 

@@ -67,6 +67,16 @@ test('waits for the lock, and names the holder on timeout', async () => {
   expect((await run(['lock', 'reports', ...program('')])).code).toBe(0);
 });
 
+test('--wait 0 tries once', async () => {
+  node.responses.put = () => ({ applied: false });
+  expect((await run(['lock', 'reports', '--wait', '0', ...program('')])).code).toBe(1);
+  expect(node.asked.puts).toHaveLength(1);
+});
+
+test('explains how to pass options to the command', async () => {
+  expect((await run(['lock', 'reports', 'ls', '-l'])).err).toContain('Put -- before the command');
+});
+
 test('the command is stopped when the lock is lost', async () => {
   node.responses.put = taken;
   node.responses.touch = () => ({ applied: false });

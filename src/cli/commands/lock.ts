@@ -40,7 +40,7 @@ export function addLockCommand(program: Command, context: CommandContext): void 
       )
       .option('-b, --bucket <name>', 'linearizable bucket that stores the lock', 'locks')
       .option('--ttl <duration>', 'time until the lock expires if this process dies', '10s')
-      .option('--wait <duration>', 'how long to wait for the lock (default: no limit)'),
+      .option('--wait <duration>', 'how long to wait for the lock; 0 tries once (default: no limit)'),
   ).action(clientAction(context, runLock));
 }
 
@@ -48,16 +48,20 @@ async function runLock(run: CommandRun<LockFlags>, name: string, words: string[]
   const { client, flags, terminal } = run;
   run.whenUnknown = `run the command again; if the lock was acquired, it expires after ${flags.ttl}`;
   const ttlMs = ttlMsOf(flags);
-  const waitMs = flags.wait === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(flags.wait, '--wait');
+  const waitMs = waitMsOf(flags);
   const lock = new LockKey(client, keyOf(name, flags), ttlMs);
   // This environment variable marks the job's processes. Its name is unique, so that nested locks don't overwrite each other's
   // marker.
   const watchdog = new Watchdog(`KINDRED_LOCK_JOB_${randomBytes(8).toString('hex')}`);
   const onFailing = ({ message }: CallFailure): void =>
     terminal.err(`warning: still waiting for the lock ${name} after an error: ${message}\n`);
+  const onHeld = (): void => {
+    if (terminal.errIsTerminal)
+      terminal.err(`waiting for the lock ${name}, which is held by ${lock.holder}\n`);
+  };
   try {
     await watchdog.start();
-    const lease = await acquireLease(lock, { ttlMs, waitMs, renewsSlowPut: true, onFailing }).catch(
+    const lease = await acquireLease(lock, { ttlMs, waitMs, renewsSlowPut: true, onFailing, onHeld }).catch(
       (error: Error) => {
         throw explained(error, flags);
       },
@@ -74,6 +78,11 @@ function ttlMsOf({ ttl }: LockFlags): number {
   const ttlMs = parseDurationMs(ttl, '--ttl');
   if (ttlMs < TTL_MS_MIN) throw new UsageError(`--ttl is "${ttl}", but must be at least 1s`);
   return ttlMs;
+}
+
+function waitMsOf({ wait }: LockFlags): number {
+  if (wait === undefined) return Number.POSITIVE_INFINITY;
+  return /^0(ms|s)?$/.test(wait) ? 0 : parseDurationMs(wait, '--wait');
 }
 
 function heldBy(name: string, holder: string): CallFailure {

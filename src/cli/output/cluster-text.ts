@@ -37,7 +37,7 @@ export function planText(plan: ChangePlan, columns: number): string {
     grouped(member.copiesReceived),
   ]);
   return [
-    `plan ${id} for map version ${mapNumber}: moves ${grouped(copiesMoved)} of ${grouped(copies)} partition replicas\n`,
+    `plan ${id}, for map version ${mapNumber}: moves ${grouped(copiesMoved)} of ${grouped(copies)} partition replicas\n`,
     plainTable(['node', 'replicas now', 'after', 'to receive'], rows, columns),
     ...notes.map((note) => `! ${note}\n`),
   ].join('');

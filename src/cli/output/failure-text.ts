@@ -243,7 +243,7 @@ function connectionAdvice(failure: CallFailure): string | undefined {
   if (failure.isMistake) return undefined;
   if (/name cannot be resolved/.test(failure.message))
     return `correct the host name in ${failure.endpoint}, or choose another node with --endpoint host:port`;
-  return `is a node running at ${failure.endpoint}? Start one (kindred dev), or choose other nodes with --endpoint host:port,host:port`;
+  return `is a node running at ${failure.endpoint}? Restart it, choose other nodes with --endpoint host:port,host:port, or start a new cluster with kindred dev`;
 }
 
 /** The status codes for which a retry would fail in the same way. Their messages already say what to do. */
