@@ -100,7 +100,7 @@ function readAuthority(folder: string): KeyPair {
     const { code, message } = cause as NodeJS.ErrnoException;
     throw new UsageError(
       code === 'ENOENT'
-        ? `${folder} has no CA: create one with "kindred certs init", or specify its directory with --folder`
+        ? `${folder} has no CA: create one with "kindred certs init --cluster-id ID", where ID is your cluster.id, or specify its directory with --folder`
         : `cannot read the CA: ${message}`,
       { cause },
     );

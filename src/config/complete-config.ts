@@ -38,7 +38,7 @@ export function completeConfig(
   if (own === undefined) {
     problems.push({
       paths: [['node'], ['members']],
-      message: `is ${node}, but members has ${members.map((member) => member.id).join(', ')}: add it there or choose one of these`,
+      message: `is ${node}, but members has ${members.map((member) => member.id).join(', ')}: choose one of these. If this node joined a running cluster, start it with its --join and --member flags`,
     });
     return undefined;
   }

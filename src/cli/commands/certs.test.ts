@@ -70,7 +70,7 @@ test.each([
   [['client', 'a b'], /the client name must be/],
   [['client', 'ca'], /"ca" is reserved for the CA/],
   [['client', 'alice', '--days', '40000'], /at most 36500/],
-  [['client', 'alice'], /has no CA: create one with "kindred certs init"/],
+  [['client', 'alice'], /has no CA: create one with "kindred certs init --cluster-id ID"/],
 ])('a usage error includes advice: %j', async (args, message) => {
   const result = await certs(...args);
   expect(result.err).toMatch(message);

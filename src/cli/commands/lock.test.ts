@@ -67,6 +67,13 @@ test('waits for the lock, and names the holder on timeout', async () => {
   expect((await run(['lock', 'reports', ...program('')])).code).toBe(0);
 });
 
+test('tells a user at a terminal once who holds the lock', async () => {
+  node.responses.put = () =>
+    node.asked.puts.length < 3 ? { applied: false, current: found('web-3 4711') as never } : taken();
+  const { err } = await run(['lock', 'reports', ...program('')], { terminal: true });
+  expect(err).toBe('waiting for the lock reports, which is held by web-3 4711\n');
+});
+
 test('--wait 0 tries once', async () => {
   node.responses.put = () => ({ applied: false });
   expect((await run(['lock', 'reports', '--wait', '0', ...program('')])).code).toBe(1);
