@@ -63,7 +63,7 @@ final class LocalCluster implements AutoCloseable {
             new InputStreamReader(process.getInputStream(), StandardCharsets.UTF_8))) {
       for (String line = lines.readLine(); line != null; line = lines.readLine()) {
         log.append(line).append('\n');
-        if (line.startsWith("Try, in another terminal")) {
+        if (line.startsWith("Kindred is ready")) {
           ready.countDown();
         }
       }
