@@ -58,9 +58,8 @@ export async function wireReplica(
   const wallMicros = (): number => env.clock.wallMicros();
   const clock = new HybridClock(wallMicros, store.identity.highWaterMicros, config.clock.aheadMsMax * 1_000);
   const identity = identityOf(store, env);
-  const recordCache = new RecordCache(config.storage.recordCacheBytes, () =>
-    env.rarePath('record-cache-misses'),
-  );
+  const missesCache = (): boolean => env.rarePath('record-cache-misses');
+  const recordCache = new RecordCache(config.storage.recordCacheBytes, missesCache);
   const followers: ReplicaParts['followers'] = { watched: undefined };
   // These callbacks may refer to parts that are created below, because nothing is written until all the parts exist.
   const changes: RecordChanges = {
