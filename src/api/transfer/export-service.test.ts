@@ -29,7 +29,7 @@ test.each([
     const dependencies = {
       ...ofNothing,
       metrics: { requestEnded: (...ended: unknown[]) => void reported.push(ended[3]) },
-      audit: { notify: (event: { readonly outcome?: unknown }) => void reported.push(event.outcome) },
+      audit: { record: (event: { readonly outcome?: unknown }) => void reported.push(event.outcome) },
     } as unknown as ScanningNode;
     const call = {
       cancelled,
