@@ -71,7 +71,7 @@ export interface PeerServerCounters {
 export interface PeerServerDependencies extends AcceptorDependencies {
   /** Returns the reason to reject the caller's store, if it is outdated or was rolled back. */
   readonly checkStore?: (caller: Hello) => string | undefined;
-  /** Returns the handshake of the peer process that answers heartbeats, if known. Its connection may already be broken. */
+  /** Returns the handshake of the peer process that responds to heartbeats, if known. Its connection may already be broken. */
   readonly responding?: (node: string) => Hello | undefined;
   /** Called for every accepted handshake. */
   readonly onHandshake?: (node: string) => void;

@@ -92,7 +92,7 @@ export async function outcomeOfLinearizable(
       const found = findRequest(state.requests, { id: digest64(requestId) });
       const isApplied = found.kind === 'applied';
       // This record may not have reached a majority yet. However, a write listed in the record is known to be committed if the
-      // write's revision is no higher than the one that the leader returned.
+      // write's revision is at most the one that the leader returned.
       if (led === undefined || !isApplied || found.stamp <= (led.revision ?? 0)) {
         const context = state.revision === 0 ? emptyContext : contextOfRevision(state.revision);
         return {

@@ -36,7 +36,7 @@ export function isSameProcess(one: StoreProcess, other: StoreProcess): boolean {
  * serves requests. Equal values mean that a process died before saving a watermark, and the result is then false.
  *
  * If store B's former replica ID is store A's replica ID, then B was derived from A and is considered newer. This rule gives the
- * wrong answer if the node later went back to A's disk.
+ * wrong result if the node later went back to A's disk.
  *
  * Start times are used if the stores are unrelated (the disk was wiped or replaced), or if the store had no watermark yet.
  */
