@@ -1,0 +1,42 @@
+/** Parses connection strings. The `kindred` CLI uses this module too, so the module must not import anything. */
+
+/** The nodes that a connection string names. */
+export interface ParsedUrl {
+  /** The addresses in the form `host:port`, in the given order. */
+  readonly endpoints: readonly string[];
+  /** True if the scheme is `kindreds://`. */
+  readonly isTls: boolean;
+}
+
+const DEFAULT_PORT = 7400;
+const ADDRESS = /^(\[[0-9a-f.]*:[0-9a-f:.]*(?:%[\w.-]+)?\]|[\p{L}\p{N}_.-]+)(?::(\d{1,5}))?$/iu;
+
+/**
+ * Parses `kindred://host[:port],...`, `kindreds://host[:port],...` or `host:port,...`. In a URL, the port defaults to 7400. Throws
+ * TypeError. The message never includes user information or a query, because either could contain a secret.
+ */
+export function parseUrl(text: string): ParsedUrl {
+  if (/[@?#]/.test(text)) {
+    throw new TypeError(
+      'a Kindred URL cannot contain user information, a query or a fragment; to authenticate, use the token option or KINDRED_TOKEN',
+    );
+  }
+  const [, scheme, rest = ''] = /^(?:([a-z][a-z0-9+.-]*):\/\/)?(.*)$/is.exec(text.trim()) ?? [];
+  if (scheme !== undefined && !/^kindreds?$/i.test(scheme))
+    throw new TypeError(`unsupported URL scheme "${scheme}://": use kindred://, or kindreds:// for TLS`);
+  const hosts = scheme === undefined ? rest : rest.replace(/\/$/, '');
+  if (hosts.includes('/'))
+    throw new TypeError('a Kindred URL cannot contain a path; use a URL such as kindred://a:7400,b:7400');
+  return {
+    endpoints: hosts.split(',').map((address) => endpointOf(address.trim(), scheme !== undefined)),
+    isTls: scheme?.toLowerCase() === 'kindreds',
+  };
+}
+
+function endpointOf(address: string, isPortOptional: boolean): string {
+  const [, host, port = isPortOptional ? DEFAULT_PORT : 0] = ADDRESS.exec(address) ?? [];
+  if (host !== undefined && Number(port) >= 1 && Number(port) <= 65_535) return `${host}:${Number(port)}`;
+  if (/^[0-9a-f.]*:[0-9a-f.]*:[0-9a-f:.]*$/i.test(address))
+    throw new TypeError(`endpoint "${address}" must have its IPv6 address in brackets, such as [::1]:7400`);
+  throw new TypeError(`endpoint "${address}" must be host:port, such as 127.0.0.1:7400`);
+}
