@@ -295,6 +295,8 @@ export class ChaosLoad {
           bucket,
           key,
           conflictPolicy,
+          // The storage format for linearizable buckets includes CRDT support, so a deletion may have to read a quorum first.
+          mayBeCounter: this.#linearizable,
           homes: primaries,
           formerReplicas,
           attempts,
