@@ -28,7 +28,8 @@ const config: ViteUserConfig = {
     tags: [
       {
         name: 'slow',
-        description: 'Repeats a quick test at another size, with the other engine, or in another language.',
+        description:
+          'Repeats a quick test at another size, with the other engine, in another language, or on real processes.',
       },
     ],
     // Use processes, because worker threads can't share native stores and gRPC servers.

@@ -27,9 +27,9 @@ const all = { from: Uint8Array.of(0), to: Uint8Array.of(0xff, 0xff, 0xff) };
 export function engineSuite(
   kind: EngineKind,
   openEngine: OpenEngine,
-  options: { readonly persistent: boolean; readonly name?: string },
+  options: { readonly persistent: boolean; readonly name?: string; readonly tags?: 'slow'[] },
 ): void {
-  describe(options.name ?? kind, () => {
+  describe(options.name ?? kind, { tags: options.tags ?? [] }, () => {
     let path: string;
     let engine: StorageEngine;
 

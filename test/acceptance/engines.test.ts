@@ -7,5 +7,6 @@ engineSuite('lsm', openEngine, { persistent: true });
 engineSuite('lsm', openApart, {
   persistent: true,
   name: 'lsm with all values in separate files',
+  tags: ['slow'],
 });
 engineSuite('btree', openEngine, { persistent: true });

@@ -1,4 +1,8 @@
-/** A node records the layout under which its data was written, and rejects a layout that assigns different replicas. */
+/**
+ * A node records the layout under which its data was written, and rejects a layout that assigns different replicas.
+ *
+ * @module-tag slow
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,4 +1,8 @@
-/** The CLI raises and then lowers the replication factor of a bucket while a client reads and writes. */
+/**
+ * The CLI raises and then lowers the replication factor of a bucket while a client reads and writes.
+ *
+ * @module-tag slow
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';

@@ -1,4 +1,8 @@
-/** Deleting a bucket and reusing its name must not resurrect old values, even from hints or from a node that was down. */
+/**
+ * Deleting a bucket and reusing its name must not resurrect old values, even from hints or from a node that was down.
+ *
+ * @module-tag slow
+ */
 
 import { expect, onTestFinished, test } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';

@@ -1,4 +1,8 @@
-/** `kindred export`, `import`, `backup` and `restore` between two clusters. */
+/**
+ * `kindred export`, `import`, `backup` and `restore` between two clusters.
+ *
+ * @module-tag slow
+ */
 
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,8 @@
-/** Kills, pauses and shuts down real processes, while clients watch the node states that the peers report. */
+/**
+ * Kills, pauses and shuts down real processes, while clients watch the node states that the peers report.
+ *
+ * @module-tag slow
+ */
 
 import { createClient } from 'nice-grpc';
 import { expect, test } from 'vitest';

@@ -1,4 +1,8 @@
-/** `kindred server --nodes` runs the nodes of one host as child processes. */
+/**
+ * `kindred server --nodes` runs the nodes of one host as child processes.
+ *
+ * @module-tag slow
+ */
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,8 @@
-/** Nodes keep serving regardless of what happens to their log reader or their terminal. */
+/**
+ * Nodes keep serving regardless of what happens to their log reader or their terminal.
+ *
+ * @module-tag slow
+ */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync, writeSync } from 'node:fs';

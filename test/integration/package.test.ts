@@ -1,4 +1,8 @@
-/** Tests the npm package, unpacked outside the checkout with only its declared dependencies. */
+/**
+ * Tests the npm package, unpacked outside the checkout with only its declared dependencies.
+ *
+ * @module-tag slow
+ */
 
 import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';

@@ -1,4 +1,8 @@
-/** Nodes log warnings for unexpected events, but not for deliberate operator actions. */
+/**
+ * Nodes log warnings for unexpected events, but not for deliberate operator actions.
+ *
+ * @module-tag slow
+ */
 
 import { expect, test } from 'vitest';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';

@@ -1,4 +1,8 @@
-/** The commands that `kindred dev --secure` prints work verbatim, and nodes join over TLS. */
+/**
+ * The commands that `kindred dev --secure` prints work verbatim, and nodes join over TLS.
+ *
+ * @module-tag slow
+ */
 
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

@@ -1,6 +1,8 @@
 /**
  * Follows docs/operating/security.md to create certificates, start three nodes with TLS and connect to them. Also runs the grpcurl and
  * buf curl commands of access-control.md, which need TLS.
+ *
+ * @module-tag slow
  */
 
 import { execFile } from 'node:child_process';
