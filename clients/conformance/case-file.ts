@@ -152,6 +152,9 @@ const operations: readonly string[] = [
   'watch',
   'take',
   'leave',
+  'holdWatches',
+  'ensureBucket',
+  'typed',
 ];
 
 const nodeName: z.ZodType<NodeName> = z.enum(['n1', 'n2', 'n3']);
@@ -259,6 +262,9 @@ const order: readonly string[] = [
   'batches',
   'find and follow',
   'groups',
+  'typed buckets',
+  'connecting',
+  'traps',
   'pipelining',
   'cancellation',
   'direct routing',

@@ -71,6 +71,8 @@ class CaseRun {
   constructor(testee: Testee, bed: TestBed) {
     this.#testee = testee;
     this.#bed = bed;
+    for (const name of bed.names) this.#variables.set(name, bed.endpoint(name));
+    this.#variables.set('newBucket', `new-${runs}`);
   }
 
   /** Runs a step, and returns a description of the failure, if any. */
@@ -230,7 +232,7 @@ class CaseRun {
     if (op === 'connect') {
       filled['timeoutMs'] ??= timeoutMs;
       const endpoints = (filled['endpoints'] ?? this.#bed.names) as readonly string[];
-      filled['endpoints'] = endpoints.map((name) => this.#bed.endpoint(name));
+      if (!('url' in filled)) filled['endpoints'] = endpoints.map((name) => this.#bed.endpoint(name));
       this.#clients.add(client);
     } else if (!this.#clients.has(client)) {
       this.#clients.add(client);

@@ -26,6 +26,8 @@ test.for<[string, Json, Json | undefined, boolean]>([
   ['in any order', { $unordered: [{ a: 1 }, { a: 2 }] }, [{ a: 2 }, { a: 1 }], true],
   ['in any order, with a duplicate', { $unordered: [{ a: 1 }, { a: 1 }] }, [{ a: 2 }, { a: 1 }], false],
   ['each', { $each: { a: 1 } }, [{ a: 1 }, { a: 2 }], false],
+  ['at', { $at: { 1: 'b' } }, ['a', 'b'], true],
+  ['at, with the item elsewhere', { $at: { 1: 'b' } }, ['b', 'a'], false],
   ['count', { $count: 1, of: { a: 1 } }, [{ a: 1 }, { a: 2 }], true],
   ['count, with too many matches', { $count: 1, of: { a: 1 } }, [{ a: 1 }, { a: 1 }], false],
 ])('%s', ([, expected, found, isMatch]) => {

@@ -11,6 +11,7 @@
  *     {"$unordered": [...]}      a list of exactly these items, in any order
  *     {"$each": ...}             a list in which every item matches
  *     {"$count": n, "of": ...}   a list in which n items match
+ *     {"$at": {"7": ...}}        a list whose items at these indexes match
  *     {"$pattern": "..."}        a string that matches the regular expression
  */
 
@@ -87,6 +88,10 @@ function special(form: string, matcher: JsonObject, found: Found, at: string): r
       if (!Array.isArray(found)) return [`${at} is ${shown(found)}, expected a list`];
       return found.flatMap((item: Json, index) => differences(wanted, item, `${at}[${index}]`)).slice(0, 3);
     }
+    case '$at':
+      return Object.entries(wanted as JsonObject).flatMap(([index, item]) =>
+        differences(item, Array.isArray(found) ? found[Number(index)] : undefined, `${at}[${index}]`),
+      );
     case '$count': {
       const list = Array.isArray(found) ? found : [];
       const count = list.filter((item: Json) => matches(matcher['of'] as Json, item)).length;

@@ -9,10 +9,13 @@
  *     {"$repeat": "x", "times": 1024}    repeated bytes
  *     {"$text": "x", "times": 1024}      repeated text
  *     {"$base64": "AP8="}                literal bytes
+ *     {"$key": "a"}                      a key outside a `key` field, such as an item of a list
  *     {"$binaryKey": "a"}                a key unique to the case that ends with all 256 byte values
  *     {"$damaged": "$context"}           the same bytes with one bit flipped
  *
  * `key`, `prefix`, `start`, `end` and `data` are text in the file and base64 on the wire. All but `data` get a per-case prefix.
+ *
+ * Every case starts with the variables `n1`, `n2` and `n3` (the addresses of the proxies) and `newBucket` (an unused bucket name).
  */
 
 import { randomBytes } from 'node:crypto';
@@ -74,6 +77,8 @@ export class Variables {
       }
       case '$base64':
         return object['$base64'] as Json;
+      case '$key':
+        return this.#fill(object['$key'] as Json, 'key', index);
       case '$binaryKey': {
         const every = Uint8Array.from({ length: 256 }, (_, byte) => byte);
         return Buffer.concat([Buffer.from(`${this.#keyPrefix}${object['$binaryKey']}`), every]).toString(

@@ -24,9 +24,9 @@ import { FaultProxy } from './fault-proxy.ts';
 import { type Change, MemberChanges } from './member-changes.ts';
 import { ScriptedNode } from './scripted-node.ts';
 
-/** Enables access control. Clients under test may read, write and delete, and the test bed is an admin. */
+/** Enables access control. Clients under test may use keys and create buckets, and the test bed is an admin. */
 async function enforcePermissions(channel: Channel): Promise<void> {
-  const verbs = [Verb.VERB_READ, Verb.VERB_WRITE, Verb.VERB_DELETE];
+  const verbs = [Verb.VERB_READ, Verb.VERB_WRITE, Verb.VERB_DELETE, Verb.VERB_ADMINISTER];
   const grants = [{ verbs, bucket: '*', keyPrefix: new Uint8Array(0) }];
   const identity = (name: string, role: string): NonNullable<AccessChange['change']> => ({
     $case: 'identity',
