@@ -12,6 +12,9 @@ if (isCheckout && !existsSync(new URL('../node_modules', import.meta.url))) {
 const needed = [22, 18];
 const [major, minor] = process.versions.node.split('.').map(Number);
 if (major < needed[0] || (major === needed[0] && minor < needed[1])) {
+  // An application's tests may run on an older Node than the server needs. A checkout has its own copy of a newer one.
+  const ownNode = new URL('../node_modules/node/bin/node', import.meta.url);
+  if (process.argv[2] === 'test-server' && isCheckout && existsSync(ownNode)) process.exit(await runWith(ownNode));
   const advice = isCheckout
     ? '`npm ci` installs a newer version in this directory. When it finishes, use `npx kindred`'
     : 'install a newer version from https://nodejs.org';
@@ -25,3 +28,14 @@ if (major < needed[0] || (major === needed[0] && minor < needed[1])) {
 if (major === 24)
   (await import('node:v8')).setFlagsFromString('--gc-memory-reducer-start-delay-ms=2147483647');
 await import(isCheckout ? sources.href : new URL('../dist/main.js', import.meta.url).href);
+
+/** Runs the same command line with another Node executable, and returns the exit code. */
+async function runWith(node) {
+  const { spawn } = await import('node:child_process');
+  const { once } = await import('node:events');
+  const { fileURLToPath } = await import('node:url');
+  const child = spawn(fileURLToPath(node), process.argv.slice(1), { stdio: 'inherit' });
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => child.kill(signal));
+  const [code] = await once(child, 'exit');
+  return code ?? 1;
+}

@@ -16,8 +16,9 @@ export interface EnvironmentSetting {
   readonly name: string;
 }
 
-/** Variables that belong to the CLI and aren't settings. */
+/** Variables that belong to the CLI or the client libraries, and aren't settings. */
 const OTHER_VARIABLES: ReadonlySet<string> = new Set([
+  'KINDRED_BIN',
   'KINDRED_CONFIG',
   'KINDRED_ENDPOINT',
   'KINDRED_CA',

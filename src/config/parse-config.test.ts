@@ -101,6 +101,7 @@ test('ignores the variables that Kubernetes injects for a service called kindred
     KINDRED_PORT_7400_TCP_ADDR: '10.1.1.1',
     KINDRED_PEERS_SERVICE_HOST: '10.1.1.2',
     KINDRED_ENDPOINT: 'h:1',
+    KINDRED_BIN: 'bin/kindred.js',
   };
   expect(problems({ environment })).toEqual([]);
 });

@@ -8,12 +8,17 @@ const gapMsMax = 1_000;
 
 export class RunningTime {
   readonly #monotonicMs: () => number;
+  readonly #skippedMs: () => number;
   #lookedMs: number;
   #totalMs: number;
 
-  /** `startAtMs` is the stored running time. Call `now` at least once a second, or the running time falls behind. */
-  constructor(monotonicMs: () => number, startAtMs: number) {
+  /**
+   * `startAtMs` is the stored running time. Call `now` at least once a second, or the running time falls behind. `skippedMs` returns
+   * the time that a test server has skipped, which counts in full.
+   */
+  constructor(monotonicMs: () => number, startAtMs: number, skippedMs: () => number = () => 0) {
     this.#monotonicMs = monotonicMs;
+    this.#skippedMs = skippedMs;
     this.#lookedMs = monotonicMs();
     this.#totalMs = startAtMs;
   }
@@ -23,11 +28,11 @@ export class RunningTime {
     const nowMs = this.#monotonicMs();
     this.#totalMs += Math.min(gapMsMax, Math.max(0, nowMs - this.#lookedMs));
     this.#lookedMs = nowMs;
-    return Math.floor(this.#totalMs);
+    return Math.floor(this.#totalMs) + this.#skippedMs();
   }
 
   /** Advances the running time to `totalMs` if it is behind. `totalMs` is a timestamp that was read from stored data. */
   atLeast(totalMs: number): void {
-    if (totalMs > this.#totalMs) this.#totalMs = totalMs;
+    this.#totalMs = Math.max(this.#totalMs, totalMs - this.#skippedMs());
   }
 }

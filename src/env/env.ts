@@ -13,6 +13,8 @@ export interface Clock {
    * `monotonicMs` for durations.
    */
   wallMicros(): number;
+  /** Returns the time that tests have skipped, which counts toward the age of stored data. Only `kindred test-server` has it. */
+  skippedMs?(): number;
 }
 
 export interface Timer {

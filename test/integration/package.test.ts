@@ -89,6 +89,12 @@ test('starts a cluster that stores a value', async () => {
   }
 });
 
+test('runs a test server until standard input closes', async () => {
+  const running = run(process.execPath, [program, 'test-server']);
+  running.child.stdin?.end('{"advanceMs":1000}\n');
+  expect((await running).stdout).toMatch(/^{"endpoint":"127\.0\.0\.1:\d+"}\n{"ok":true}\n$/);
+});
+
 test('prints its version and loads only a few files to do so', async () => {
   const { stdout } = await run(process.execPath, [program, '--version']);
   expect(stdout.trim()).toBe(JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).version);

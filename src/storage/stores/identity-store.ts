@@ -250,7 +250,8 @@ export class IdentityStore {
     this.#highWaterMicros = stored.highWaterMicros;
     this.openedAtMark = stored.highWaterMicros;
     this.#storedMark = stored.highWaterMicros;
-    this.running = new RunningTime(() => deps.env.clock.monotonicMs(), stored.runningMs);
+    const { clock } = deps.env;
+    this.running = new RunningTime(() => clock.monotonicMs(), stored.runningMs, clock.skippedMs?.bind(clock));
     this.#bornMark = stored.bornMark;
     this.#awaitsFirstWatermark = opened.isNew;
     this.#former =
