@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline';
 import { createChannel, createClient } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
+import { shellCommand } from '../../src/cli/output/suggested-command.ts';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { DiagnosticServiceDefinition } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { root } from '../../tools/command.ts';
@@ -136,6 +137,23 @@ test.each(policies)('advancing the clock disturbs no request or watch in a %s bu
   expect(alarms).toEqual([]);
 });
 
+test('kindred resolve keeps the expiration time if another client resolves the key first', async () => {
+  for (const [value, minutes] of [
+    ['a', 10],
+    ['b', 30],
+  ] as const)
+    await client.put('siblings', 'raced', value, { blind: 'ADD_SIBLING', ttlMs: minutes * minuteMs });
+  const resolve = ['resolve', 'raced', '--bucket', 'siblings', '--timeout', '1m'];
+  // The editor runs between the command's read and its write.
+  const EDITOR = `${shellCommand([process.execPath, program, ...resolve, '--pick', 'latest', '-e', server.endpoint])} >/dev/null 2>&1 && echo merged >`;
+  const { err } = await runCommandLine(server.endpoint, [...resolve, '--edit'], { environment: { EDITOR } });
+  expect(err).toContain('another client wrote the key concurrently');
+  await advance(15 * minuteMs);
+  expect((await client.get('siblings', 'raced')).state).toBe('conflict');
+  await advance(15 * minuteMs);
+  expect((await client.get('siblings', 'raced')).state).toBe('absent');
+});
+
 test.each([
   ['', 'invalid request'],
   ['null', 'invalid request'],
@@ -148,10 +166,14 @@ test.each([
   expect(await server.send(line)).toEqual({ error: expect.stringContaining(error) });
 });
 
-test('a checkout runs the server with its own Node if the current one is too old', { tags: 'slow' }, async () => {
+test('a checkout runs the server with its own Node if the current one is too old', {
+  tags: 'slow',
+}, async () => {
   const old = "Object.defineProperty(process.versions, 'node', { value: '20.3.0' })";
   const launcher = [`--import=data:text/javascript,${old}`, join(root, 'bin/kindred.js')];
-  expect(() => execFileSync(process.execPath, [...launcher, 'status'], { stdio: 'pipe' })).toThrow('needs Node');
+  expect(() => execFileSync(process.execPath, [...launcher, 'status'], { stdio: 'pipe' })).toThrow(
+    'needs Node',
+  );
   const other = await start(...launcher);
   expect(await other.send('{"advanceMs":1}')).toEqual({ ok: true });
   expect(await other.stop()).toEqual({ code: 0, log: '' });

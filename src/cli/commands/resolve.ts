@@ -132,8 +132,7 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
     key,
     value: choice.kind === 'value' ? choice.value : undefined,
     causality,
-    // Keep the latest expiration time of the siblings, so that a value such as a login session still expires.
-    expiry: { $case: 'keepExpiry', value: true },
+    expiry: latestExpiry(before.versions),
     options,
   });
   const deleted = choice.kind === 'deletion';
@@ -141,6 +140,18 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
     ? await client.mutate(KeyValueServiceDefinition, 'delete', { key, causality, options })
     : await client.mutate(KeyValueServiceDefinition, 'put', request);
   return reportOutcome(run, keyText, { key, written, deleted, superseded: before.versions.length });
+}
+
+/**
+ * Returns the latest expiration time of the siblings, so that a value such as a login session still expires. `keep_expiry` would
+ * lose that time if the siblings were replaced or expired before the write arrived.
+ */
+function latestExpiry(versions: readonly Version[]): PutRequest['expiry'] {
+  const times = versions.filter(({ body }) => body?.$case === 'value').map(({ expireTime }) => expireTime);
+  const latest = times.every((time) => time !== undefined)
+    ? times.toSorted((a, b) => a.seconds - b.seconds || a.nanos - b.nanos).at(-1)
+    : undefined;
+  return latest === undefined ? { $case: 'keepExpiry', value: true } : { $case: 'expireTime', value: latest };
 }
 
 /** The fields that put and delete responses share. */
