@@ -4,6 +4,7 @@
  */
 
 import { isIPv6 } from 'node:net';
+import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts';
 import { hostProblem } from '../../config/host.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { StreamOptions } from './call-response.ts';
@@ -51,23 +52,34 @@ export const DEFAULT_ENDPOINT = '127.0.0.1:7400';
 
 const ENDPOINTS_MAX = 100;
 
-/** Returns the endpoints from `--endpoint` (repeatable, comma-separated), from KINDRED_ENDPOINT, or the default, in that order. */
-export function parseEndpoints(flags: readonly string[], environment: string | undefined): string[] {
-  const given =
-    flags.length > 0 ? flags : environment === undefined || environment === '' ? [] : [environment];
-  const endpoints = given.flatMap((text) => text.split(',')).map((text) => text.trim());
+/** Parses URLs and comma-separated lists of `host:port`. Returns the default endpoint if there are none. Throws UsageError. */
+export function parseEndpoints(texts: readonly string[]): ParsedUrl {
+  const lists = texts.map(splitEndpoints);
+  const endpoints = lists.flatMap((list) => list.endpoints);
   for (const endpoint of endpoints) {
     const problem = endpointProblem(endpoint);
     if (problem !== undefined) throw new UsageError(`endpoint "${endpoint}" ${problem}`);
   }
   if (endpoints.length > ENDPOINTS_MAX)
     throw new UsageError(`too many endpoints: got ${endpoints.length}, but the limit is ${ENDPOINTS_MAX}`);
-  return endpoints.length > 0 ? [...new Set(endpoints)] : [DEFAULT_ENDPOINT];
+  return {
+    endpoints: endpoints.length > 0 ? [...new Set(endpoints)] : [DEFAULT_ENDPOINT],
+    // If one URL asks for TLS, every endpoint uses it, so that a failover can't fall back to plaintext.
+    isTls: lists.some((list) => list.isTls),
+  };
+}
+
+function splitEndpoints(text: string): ParsedUrl {
+  // The URL parser also handles user information, because it rejects it without printing the secret.
+  if (!/:\/\/|@/.test(text)) return { endpoints: text.split(',').map((part) => part.trim()), isTls: false };
+  try {
+    return parseUrl(text);
+  } catch (cause) {
+    throw new UsageError((cause as Error).message, { cause });
+  }
 }
 
 function endpointProblem(endpoint: string): string | undefined {
-  if (/^[a-z][a-z0-9+.-]*:\/\//i.test(endpoint))
-    return 'must be host:port, such as 127.0.0.1:7400, without a scheme like http://';
   if (isIPv6(endpoint) || isIPv6(endpoint.replace(/:\d+$/, '')))
     return 'must have its IPv6 address in brackets, such as [::1]:7400';
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(endpoint) ?? [];

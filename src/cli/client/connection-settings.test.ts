@@ -12,6 +12,7 @@ import {
 import { TestAuthority, TestCredentials } from '../../../test/support/tls/test-authority.ts';
 import type { GateOptions } from '../../tls/gate.ts';
 import type { KeyPair } from '../../tls/issue-certificate.ts';
+import { clusterCommand } from '../output/suggested-command.ts';
 import { connectionSettings } from './connection-settings.ts';
 
 let authority: TestAuthority;
@@ -129,6 +130,45 @@ test('a token does not disable the default cluster', async () => {
     const settings = await connectionSettings({ endpoint: [], ...flags }, { ...environment, ...variables });
     expect({ ...settings, token: settings.token?.() }).toMatchObject({ ...found, token });
   }
+});
+
+test('a URL selects the endpoints and TLS, wherever it is given', async () => {
+  const { folder, ca } = filesOf(alice);
+  const path = join(folder, 'clusters.yaml');
+  const clusters = { one: { endpoints: 'kindreds://a,b:1' }, list: { endpoints: ['kindred://a', 'b:1'] } };
+  writeFileSync(path, JSON.stringify({ clusters }));
+  const system = { ca: undefined, cert: undefined, key: undefined };
+  for (const [flags, variables, tls] of [
+    [{ endpoint: ['kindred://a, b:1/'] }, { KINDRED_ENDPOINT: 'kindreds://c' }, undefined],
+    [{ endpoint: ['kindred://a', 'kindreds://b:1'] }, {}, system],
+    [{ endpoint: ['kindreds://a,b:1'], ca }, {}, { ca: authority.certificate }],
+    [{}, { KINDRED_ENDPOINT: 'kindreds://a,b:1' }, system],
+    [{ cluster: 'list' }, {}, undefined],
+    [{ cluster: 'one' }, {}, system],
+    [{ cluster: 'one', endpoint: ['a:7400,b:1'] }, {}, system],
+  ] as const) {
+    const environment = { KINDRED_CLUSTERS: path, ...variables };
+    const settings = await connectionSettings({ endpoint: [], ...flags }, environment);
+    expect([settings.endpoints, settings.tls]).toEqual([['a:7400', 'b:1'], tls]);
+    expect(await settings.secureClusterAt('a:7400')).toBe('one');
+  }
+});
+
+test('kindreds:// verifies the node, and a URL with a secret is rejected without printing it', async () => {
+  const port = await start();
+  const url = `kindreds://${port.address}`;
+  expect(await put(port, ['-e', url, '--ca', filesOf(alice).ca])).toMatchObject({ code: 0, err: '' });
+  expect(await put(port, ['-e', url])).toMatchObject({ code: 1, err: expect.stringContaining('untrusted') });
+  for (const endpoint of [`kindred://ann:hunter2@${port.address}`, `ann:hunter2@${port.address}`]) {
+    const { code, err } = await put(port, ['-e', endpoint]);
+    expect([code, err.includes('KINDRED_TOKEN'), err.includes('hunter2')]).toEqual([2, true, false]);
+  }
+});
+
+test('a suggested command keeps each URL separate', () => {
+  expect(clusterCommand({ endpoint: ['kindreds://a', 'b:1'] }, 'status')).toBe(
+    'kindred status --endpoint kindreds://a --endpoint b:1',
+  );
 });
 
 test('an invalid file is a usage error', async () => {

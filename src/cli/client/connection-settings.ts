@@ -74,8 +74,11 @@ export async function connectionSettings(
     endpoint === undefined &&
     fileNames.every((name) => files[name] === undefined);
   const cluster = named !== undefined || saysNothing ? await namedCluster(named, environment) : undefined;
-  const endpoints = parseEndpoints(flags.endpoint, endpoint ?? cluster?.endpoints?.join(','));
-  const tls = readTls({ ...cluster, ...withoutUndefined(files) });
+  const given = flags.endpoint.length > 0 ? flags.endpoint : endpoint === undefined ? undefined : [endpoint];
+  const { endpoints, isTls } = parseEndpoints(given ?? cluster?.endpoints ?? []);
+  // A cluster that uses TLS keeps using it when --endpoint selects one of its nodes.
+  const defaults = isTls || hasTlsUrl(cluster) ? { ca: systemAuthorities } : {};
+  const tls = readTls({ ...defaults, ...cluster, ...withoutUndefined(files) });
   const chosenToken = token ?? cluster?.token;
   return {
     endpoints,
@@ -90,10 +93,21 @@ async function secureClusterAt(
   environment: Terminal['environment'],
 ): Promise<string | undefined> {
   // This lookup only adds advice to a connection error. Ignore a missing or invalid file, so that the original error is reported.
-  const file = await readClusters(clustersPath(environment)).catch(() => undefined);
-  return Object.entries(file?.clusters ?? {}).find(
-    ([, { endpoints, ca, cert }]) => endpoints?.includes(endpoint) && (ca ?? cert) !== undefined,
-  )?.[0];
+  try {
+    const { clusters } = await readClusters(clustersPath(environment));
+    return Object.entries(clusters).find(
+      ([, cluster]) =>
+        cluster.endpoints !== undefined &&
+        ((cluster.ca ?? cluster.cert) !== undefined || hasTlsUrl(cluster)) &&
+        parseEndpoints(cluster.endpoints).endpoints.includes(endpoint),
+    )?.[0];
+  } catch {
+    return undefined;
+  }
+}
+
+function hasTlsUrl(cluster: NamedCluster | undefined): boolean {
+  return cluster?.endpoints?.some((text) => /^\s*kindreds:/i.test(text)) === true;
 }
 
 /** Returns the named cluster, or the default cluster if `name` is undefined. */
@@ -148,7 +162,9 @@ async function readClusters(path: string): Promise<ClustersFile> {
     clusters: z.record(
       text,
       z.strictObject({
-        endpoints: z.array(text).min(1).optional(),
+        endpoints: z
+          .preprocess((one) => (typeof one === 'string' ? [one] : one), z.array(text).min(1))
+          .optional(),
         ca: text.optional(),
         cert: text.optional(),
         key: text.optional(),

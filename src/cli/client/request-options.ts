@@ -98,7 +98,7 @@ export function addConnectionOptions(command: Command): Command {
     .addOption(
       new Option(
         '-e, --endpoint <host:port>',
-        'node to connect to; for failover, repeat the option or separate addresses with commas',
+        'node to connect to, or a URL such as kindred://a,b (kindreds://a,b for TLS); for failover, repeat the option or separate addresses with commas',
       )
         .argParser(collect)
         .default([], '$KINDRED_ENDPOINT or 127.0.0.1:7400'),

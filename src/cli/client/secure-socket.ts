@@ -48,7 +48,7 @@ export function secureFailureText(error: HostError, endpoint: string): string | 
   const text = tlsFailureText(error, Date.now());
   if (text === undefined) return undefined;
   if (text.includes('plaintext')) {
-    return `${text}: omit --ca, --cert and --key (and unset KINDRED_CA, KINDRED_CERT and KINDRED_KEY), or enable TLS on the node`;
+    return `${text}: omit --ca, --cert and --key (and unset KINDRED_CA, KINDRED_CERT and KINDRED_KEY) and use kindred:// instead of kindreds://, or enable TLS on the node`;
   }
   if (text.includes('another purpose'))
     return `${text}: issue a node certificate with "kindred certs node ID"`;

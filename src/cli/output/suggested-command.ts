@@ -73,5 +73,8 @@ function targetWords(flags: RepeatedFlags): string[] {
   const named = optionWords(flags, 'cluster', 'ca', 'cert', 'key');
   // Never print a literal token, because the output may be logged.
   const token = flags.token?.startsWith('@') === true ? ['--token', flags.token] : [];
-  return [...(endpoint.length === 0 ? [] : ['--endpoint', endpoint.join(',')]), ...named, ...token];
+  // A URL can't be joined with other endpoints.
+  const lists =
+    endpoint.length < 2 || endpoint.some((text) => text.includes('://')) ? endpoint : [endpoint.join(',')];
+  return [...lists.flatMap((list) => ['--endpoint', list]), ...named, ...token];
 }

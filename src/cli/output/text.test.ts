@@ -145,17 +145,16 @@ test('finds leftover conflict markers, but not similar lines in a value', () => 
   expect(hasConflictMarkers('a\n', ['a', 'b'])).toBe(false);
 });
 
-test('endpoints come from flags, the environment or the default, in that order', () => {
-  expect(parseEndpoints([], undefined)).toEqual([DEFAULT_ENDPOINT]);
-  expect(parseEndpoints([], '')).toEqual([DEFAULT_ENDPOINT]);
-  expect(parseEndpoints([], 'a:1, b:2')).toEqual(['a:1', 'b:2']);
-  expect(parseEndpoints(['c:3,d:4', '[::1]:5', 'c:3'], 'a:1')).toEqual(['c:3', 'd:4', '[::1]:5']);
+test('endpoints are split, deduplicated and validated', () => {
+  expect(parseEndpoints([]).endpoints).toEqual([DEFAULT_ENDPOINT]);
+  expect(parseEndpoints(['a:1, b:2']).endpoints).toEqual(['a:1', 'b:2']);
+  expect(parseEndpoints(['c:3,d:4', '[::1]:5', 'c:3']).endpoints).toEqual(['c:3', 'd:4', '[::1]:5']);
   for (const bad of ['a', 'a:0', 'a:65536', ':1', 'http://a:1', '::1:5', 'a:1,', '[a]:1', 'a b:1']) {
-    expect(() => parseEndpoints([bad], undefined), bad).toThrow(UsageError);
+    expect(() => parseEndpoints([bad]), bad).toThrow(UsageError);
   }
-  expect(() => parseEndpoints(['http://a:1'], undefined)).toThrow('without a scheme');
-  expect(() => parseEndpoints(['::1'], undefined)).toThrow('in brackets, such as [::1]:7400');
-  expect(() => parseEndpoints(['10.0.0.256:7400'], undefined)).toThrow('each of its four numbers');
+  expect(() => parseEndpoints(['http://a:1'])).toThrow('use kindred://');
+  expect(() => parseEndpoints(['::1'])).toThrow('in brackets, such as [::1]:7400');
+  expect(() => parseEndpoints(['10.0.0.256:7400'])).toThrow('each of its four numbers');
 });
 
 test('quantiles are accurate to 0.1%', () => {
