@@ -1,3 +1,4 @@
+import { enableCompileCache, flushCompileCache } from 'node:module';
 import { createInterface } from 'node:readline';
 import type { Command } from 'commander';
 import { systemEnv } from '../../env/system-env.ts';
@@ -20,9 +21,12 @@ export function addTestServerCommand(program: Command, { terminal }: CommandCont
     .action(async () => {
       const print = (reply: object): void => terminal.out(`${JSON.stringify(reply)}\n`);
       const clock = new TestClock(systemEnv().clock);
-      // The node is slow to load, so `--help` doesn't load it.
+      // Loading the node dominates the startup time. The cache, which is in the temporary directory, halves it in a checkout.
+      enableCompileCache();
       const { startTestNode } = await import('./test-node.ts');
       print({ endpoint: await startTestNode(clock) });
+      // A process that is killed doesn't save the cache.
+      flushCompileCache();
       // The node has nothing to save, so it ends with the process instead of draining its clients.
       for await (const line of createInterface({ input: terminal.stdin, crlfDelay: Infinity }))
         print(clock.execute(line));
