@@ -5,6 +5,7 @@
 
 import { ClientError, Status } from 'nice-grpc';
 import type { Attempts, StubCall } from './attempts.ts';
+import type { BatchResult } from './batch-results.ts';
 import type { Endpoint } from './endpoints.ts';
 import type { KindredError } from './error.ts';
 import {
@@ -33,11 +34,6 @@ export type Mutation =
   | ({ readonly kind: 'put'; readonly value: ValueLike } & BatchKey & Causality & Expiry & WriteOptions)
   | ({ readonly kind: 'delete' } & BatchKey & Causality & WriteOptions);
 
-/** The result of one item. `index` is the item's position in the batch. */
-export type BatchResult<Result> =
-  | { readonly kind: 'ok'; readonly index: number; readonly answer: Result }
-  | { readonly kind: 'failed'; readonly index: number; readonly error: KindredError };
-
 /** One message of the response stream. `index` is the item's position in this attempt's request. */
 interface ItemResponse {
   readonly index: number;
@@ -59,36 +55,35 @@ interface Item extends OpenItem {
   failure: Failure | undefined;
 }
 
-interface Batch<Response extends ItemResponse, Result> {
+interface BatchCall<Response extends ItemResponse, Result> {
   readonly isWrite: boolean;
-  readonly size: number;
+  /** The positions of the items to send. */
+  readonly places: readonly number[];
   /** Returns the request ID of an item, or undefined for reads. */
   requestId(place: number): Uint8Array | undefined;
   send(items: readonly OpenItem[], endpoint: Endpoint, call: StubCall): AsyncIterable<Response>;
   /** Extracts the result from a response that has no error status. */
   read(response: Response): Result | undefined;
+  onResult(result: BatchResult<Result>): void;
 }
 
-/** Yields one result per item, in order of arrival. If the call fails, throws one KindredError that covers all remaining items. */
-export async function* runBatch<Response extends ItemResponse, Result>(
-  batch: Batch<Response, Result>,
+/** Reports one result per item, in order of arrival. If the call fails, throws one KindredError that covers all remaining items. */
+export async function runBatch<Response extends ItemResponse, Result>(
+  batch: BatchCall<Response, Result>,
   attempts: Attempts,
   options: CallOptions,
-): AsyncGenerator<BatchResult<Result>, void, undefined> {
+): Promise<void> {
   const { isWrite } = batch;
   const open = new Set<Item>(
-    Array.from({ length: batch.size }, (_, place) => ({ place, isUncertain: false, failure: undefined })),
+    batch.places.map((place) => ({ place, isUncertain: false, failure: undefined })),
   );
-  const arrivals = new Arrivals<BatchResult<Result>>();
   const fail = (item: Item, failure: Failure, attempt: number): void => {
     const { place, isUncertain } = item;
     const requestId = batch.requestId(place);
     const error = errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain });
     open.delete(item);
-    arrivals.add({ kind: 'failed', index: place, error });
+    batch.onResult({ kind: 'failed', index: place, error });
   };
-  const left = new AbortController();
-  const signal = options.signal === undefined ? left.signal : AbortSignal.any([options.signal, left.signal]);
   const run = attempts.run(
     {
       isWrite,
@@ -106,7 +101,7 @@ export async function* runBatch<Response extends ItemResponse, Result>(
           const result = resultOf(batch, response, endpoint);
           if ('answer' in result) {
             open.delete(item);
-            arrivals.add({ kind: 'ok', index: item.place, answer: result.answer });
+            batch.onResult({ kind: 'ok', index: item.place, answer: result.answer });
           } else if (isRetryable(result)) {
             item.failure = result;
             item.isUncertain ||= outcomeOf(result) === 'UNKNOWN';
@@ -117,24 +112,15 @@ export async function* runBatch<Response extends ItemResponse, Result>(
         throwIfOpen([...open]);
       },
     },
-    { ...options, signal },
+    options,
   );
-  run.then(
-    () => arrivals.end(undefined),
-    (error: KindredError) => {
-      const isCancelled = error.code === 'CANCELLED';
-      for (const item of open) {
-        if (item.failure !== undefined && !isCancelled) fail(item, item.failure, error.attempts);
-      }
-      arrivals.end(open.size === 0 ? undefined : { error });
-    },
-  );
-  try {
-    yield* arrivals.all();
-  } finally {
-    // Cancel the call in case the caller broke out of the loop early.
-    left.abort();
-  }
+  await run.catch((error: KindredError) => {
+    const isCancelled = error.code === 'CANCELLED';
+    for (const item of open) {
+      if (item.failure !== undefined && !isCancelled) fail(item, item.failure, error.attempts);
+    }
+    if (open.size > 0) throw error;
+  });
 }
 
 /** Fails the attempt if any item has no result. If the failed items request different retry delays, the longest delay applies. */
@@ -150,7 +136,7 @@ function throwIfOpen(items: readonly Item[]): void {
 
 /** Converts a response to a result or a failure. A type mismatch fails only this item. */
 function resultOf<Response extends ItemResponse, Result>(
-  batch: Batch<Response, Result>,
+  batch: BatchCall<Response, Result>,
   response: Response,
   { address }: Endpoint,
 ): { readonly answer: Result } | Failure {
@@ -162,38 +148,5 @@ function resultOf<Response extends ItemResponse, Result>(
   } catch (error) {
     if (error instanceof TypeMismatch) return failureOfMismatch(error, address);
     throw error;
-  }
-}
-
-/** A queue of results that the caller hasn't consumed yet. The batch size bounds its length. */
-class Arrivals<Item> {
-  #items: Item[] = [];
-  #ended: { readonly failure: { readonly error: unknown } | undefined } | undefined;
-  #wake: (() => void) | undefined;
-
-  add(item: Item): void {
-    this.#items.push(item);
-    this.#wake?.();
-  }
-
-  end(failure: { readonly error: unknown } | undefined): void {
-    this.#ended = { failure };
-    this.#wake?.();
-  }
-
-  async *all(): AsyncGenerator<Item, void, undefined> {
-    for (;;) {
-      const items = this.#items;
-      this.#items = [];
-      yield* items;
-      if (this.#items.length > 0) continue;
-      if (this.#ended !== undefined) {
-        if (this.#ended.failure !== undefined) throw this.#ended.failure.error;
-        return;
-      }
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
-    }
   }
 }

@@ -1,5 +1,9 @@
 import { Attempts, type Progress, type StubCall } from './attempts.ts';
-import { type BatchKey, type BatchResult, type Mutation, type OpenItem, runBatch } from './batch.ts';
+import type { BatchKey, Mutation } from './batch.ts';
+import { batchGet, batchWrite } from './batch-calls.ts';
+import type { Batch } from './batch-results.ts';
+import { Bucket, type BucketOptions } from './bucket.ts';
+import { checkOptions, described, optionsProblem, type Shape, shapes } from './check-options.ts';
 import { type CompareOptions, type CompareResult, type Condition, compareResultOf } from './condition.ts';
 import {
   Counter,
@@ -11,11 +15,15 @@ import {
   Register,
   SharedSet,
 } from './data-types.ts';
+import { deletePrefix } from './delete-prefix.ts';
 import { type Endpoint, Endpoints, type TlsOptions } from './endpoints.ts';
-import { alreadyClosed, errorOf, prepared } from './failure.ts';
+import { type BucketSettings, ensureBucket } from './ensure-bucket.ts';
+import { settingsFromEnvironment } from './environment.ts';
+import { InvalidArgument } from './error.ts';
+import { prepared, throwIfClosed } from './failure.ts';
 import type { FoundKey } from './found-key.ts';
-import type { Mutation as WireMutation } from './gen/kindred/v1/kv.ts';
 import { bucketOf } from './group.ts';
+import { LinearizableBuckets } from './linearizable-buckets.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import type {
   BatchGetOptions,
@@ -30,9 +38,8 @@ import type {
   TouchOptions,
   WriteOptions,
 } from './options.ts';
-import { wireKey } from './options.ts';
 import { Pipeline, type PipelineOptions } from './pipeline.ts';
-import { asSent, itemAsSent, itemRequestId, newRequestId, Requests } from './requests.ts';
+import { asSent, newRequestId, Requests } from './requests.ts';
 import type { Resolver } from './resolver.ts';
 import {
   type GetResult,
@@ -60,6 +67,7 @@ import {
 import { Session, type SessionOptions } from './session.ts';
 import { type Topology, topologyOf, watchTopology } from './topology.ts';
 import { type UpdateFunction, type UpdateOptions, type UpdateResult, updateKey } from './update.ts';
+import { parseUrl } from './url.ts';
 import type { ValueLike } from './value.ts';
 import { Watch, type WatchOptions } from './watch.ts';
 
@@ -69,18 +77,18 @@ export interface ClientOptions {
   readonly timeoutMs?: number | undefined;
   /** The maximum number of attempts per operation. Default: 4. */
   readonly attempts?: number | undefined;
-  /** Enables TLS. Default: plaintext connections. */
+  /** Enables TLS. Default: plaintext connections, unless the URL starts with `kindreds://`. */
   readonly tls?: TlsOptions | undefined;
   /**
    * The access token, sent with every call as `authorization: Bearer ...`. If you pass a function, the client calls it to get the
    * token for each request. Sending a token to another machine requires TLS.
    */
   readonly token?: string | (() => string) | undefined;
-  /** The default options for reads. */
+  /** The default options for reads. Default levels don't apply to linearizable buckets. */
   readonly read?: Omit<ReadOptions, 'minContext'> | undefined;
-  /** The default options for writes. */
+  /** The default options for writes. They don't apply to linearizable buckets. */
   readonly write?: Omit<WriteOptions, 'requestId'> | undefined;
-  /** The resolvers that `update` uses to merge siblings, by bucket name. */
+  /** The resolvers that `update` and typed buckets use to merge siblings, by bucket name. */
   readonly resolvers?: Readonly<Record<string, Resolver>> | undefined;
   /**
    * Sends each request straight to a replica of its key, which saves a network hop. The client then also connects to the node
@@ -103,10 +111,21 @@ export class Client {
   readonly #isRoutedDirectly: boolean;
   readonly #resolvers: ReadonlyMap<string, Resolver>;
 
-  /** Creates a client. `endpoints` are node addresses in the form `host:port`. You don't need to list every node. */
-  constructor(endpoints: readonly string[], options: ClientOptions = {}) {
-    const { token } = options;
-    this.#endpoints = new Endpoints(endpoints, options.tls, token !== undefined);
+  /**
+   * Creates a client from a URL such as `kindred://a:7400,b:7400` (or `kindreds://` for TLS), or from addresses in the form
+   * `host:port`. You don't need to list every node. Throws TypeError if an address or an option is invalid.
+   */
+  constructor(endpoints: string | readonly string[], options: ClientOptions = {}) {
+    checkClientOptions(options);
+    if (typeof endpoints !== 'string' && !Array.isArray(endpoints)) {
+      throw new TypeError(
+        `the endpoints must be a URL such as kindred://127.0.0.1:7400 or an array of addresses, but got ${described(endpoints)}`,
+      );
+    }
+    const { token, read = {}, write = {} } = options;
+    const target = typeof endpoints === 'string' ? parseUrl(endpoints) : { endpoints, isTls: false };
+    const tls = options.tls ?? (target.isTls ? {} : undefined);
+    this.#endpoints = new Endpoints(target.endpoints, tls, token !== undefined);
     this.#attempts = new Attempts(this.#endpoints, {
       timeoutMs: options.timeoutMs ?? 5000,
       attempts: options.attempts ?? 4,
@@ -115,18 +134,58 @@ export class Client {
           ? {}
           : { authorization: `Bearer ${typeof token === 'function' ? token() : token}` },
     });
-    this.#requests = new Requests(options.read ?? {}, options.write ?? {});
+    const hasDefaults = [read, write].flatMap(Object.values).some((value) => value !== undefined);
+    this.#requests = new Requests(read, write, new LinearizableBuckets(this.#attempts, hasDefaults));
     this.#streamCalls = { endpoints: this.#endpoints, attempts: this.#attempts, requests: this.#requests };
     this.#routing = new Routing(this.#endpoints, this.#attempts);
     this.#isRoutedDirectly = options.directRouting ?? false;
     this.#resolvers = new Map(Object.entries(options.resolvers ?? {}));
   }
 
+  /**
+   * Creates a client from the environment variables that the `kindred` command reads: KINDRED_ENDPOINT (default: 127.0.0.1:7400),
+   * KINDRED_CA, KINDRED_CERT, KINDRED_KEY and KINDRED_TOKEN. `options` takes precedence. Throws TypeError if a variable is invalid.
+   */
+  static fromEnv(options: ClientOptions = {}): Client {
+    checkClientOptions(options);
+    const { url, tls, token } = settingsFromEnvironment(process.env, options);
+    return new Client(url, { ...options, tls, token });
+  }
+
+  /** Returns a typed view of a bucket or key group, which stores values as JSON by default. This doesn't create the bucket. */
+  bucket<T = unknown>(name: string, options: BucketOptions<T> = {}): Bucket<T> {
+    return new Bucket(
+      {
+        client: this,
+        resolver: this.#resolvers.get(prepared(false, () => bucketOf(name))),
+        update: (key, change, update) => this.#update(name, key, change, update, true),
+        deletePrefix: (prefix, call) => deletePrefix(this.#streamCalls, name, prefix, call),
+      },
+      name,
+      options,
+    );
+  }
+
+  /**
+   * Creates a bucket unless it exists, and returns true if this call is known to have created it. Fails with FAILED_PRECONDITION if
+   * the existing bucket differs from `settings`. Any number of processes can call this concurrently. The default timeout is 30
+   * seconds.
+   */
+  ensureBucket(name: string, settings: BucketSettings = {}, options: CallOptions = {}): Promise<boolean> {
+    return ensureBucket(this.#streamCalls, name, settings, options);
+  }
+
   /** Reads a key. The result is a single value, a set of siblings, or absent. */
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
-    const request = prepared(false, () => this.#requests.get(bucket, key, options));
-    const result = await this.#run(bucket, key, undefined, options, async ({ keyValue }, call) =>
-      getResultOf(await keyValue.get(request, call)),
+    checkOptions(options, shapes.get, false);
+    const build = () => this.#requests.get(bucket, key, options);
+    const result = await this.#run(
+      bucket,
+      key,
+      undefined,
+      options,
+      build,
+      async (request, { keyValue }, call) => getResultOf(await keyValue.get(request, call)),
     );
     this.#routing.seen(bucket, result.report.topologyEpoch);
     return result;
@@ -134,10 +193,16 @@ export class Client {
 
   /** Stores a value. With a context, the write supersedes exactly the versions that the context covers. */
   async put(bucket: string, key: Key, value: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
-    const requestId = options.requestId ?? newRequestId();
-    const request = prepared(true, () => this.#requests.put(bucket, key, value, options, requestId));
-    const result = await this.#run(bucket, key, requestId, options, async ({ keyValue }, call, progress) =>
-      writeResultOf(await keyValue.put(asSent(request, progress), call)),
+    const requestId = checkedRequestId(options, shapes.put);
+    const build = () => this.#requests.put(bucket, key, value, options, requestId);
+    const result = await this.#run(
+      bucket,
+      key,
+      requestId,
+      options,
+      build,
+      async (request, { keyValue }, call, progress) =>
+        writeResultOf(await keyValue.put(asSent(request, progress), call)),
     );
     this.#routing.seen(bucket, result.report.topologyEpoch);
     return result;
@@ -145,9 +210,9 @@ export class Client {
 
   /** Deletes a key. The delete doesn't remove a value that is written concurrently. */
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
-    const requestId = options.requestId ?? newRequestId();
-    const request = prepared(true, () => this.#requests.delete(bucket, key, options, requestId));
-    return this.#run(bucket, key, requestId, options, async ({ keyValue }, call, progress) =>
+    const requestId = checkedRequestId(options, shapes.delete);
+    const build = () => this.#requests.delete(bucket, key, options, requestId);
+    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
       writeResultOf(await keyValue.delete(asSent(request, progress), call)),
     );
   }
@@ -160,11 +225,9 @@ export class Client {
     value: ValueLike,
     options: CompareOptions & Expiry = {},
   ): Promise<CompareResult> {
-    const requestId = options.requestId ?? newRequestId();
-    const request = prepared(true, () =>
-      this.#requests.compareAndSet(bucket, key, condition, value, options, requestId),
-    );
-    return this.#run(bucket, key, requestId, options, async ({ keyValue }, call, progress) =>
+    const requestId = checkedRequestId(options, shapes.compareAndSet);
+    const build = () => this.#requests.compareAndSet(bucket, key, condition, value, options, requestId);
+    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
       compareResultOf(await keyValue.put(asSent(request, progress), call), condition, progress),
     );
   }
@@ -188,11 +251,9 @@ export class Client {
     condition: Condition,
     options: CompareOptions = {},
   ): Promise<CompareResult> {
-    const requestId = options.requestId ?? newRequestId();
-    const request = prepared(true, () =>
-      this.#requests.compareAndDelete(bucket, key, condition, options, requestId),
-    );
-    return this.#run(bucket, key, requestId, options, async ({ keyValue }, call, progress) =>
+    const requestId = checkedRequestId(options, shapes.compareAndDelete);
+    const build = () => this.#requests.compareAndDelete(bucket, key, condition, options, requestId);
+    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
       compareResultOf(await keyValue.delete(asSent(request, progress), call), condition, progress),
     );
   }
@@ -208,9 +269,9 @@ export class Client {
 
   /** Changes a key's expiration time without changing its value. Fails if the key has siblings. */
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
-    const requestId = options.requestId ?? newRequestId();
-    const request = prepared(true, () => this.#requests.touch(bucket, key, options, requestId));
-    return this.#run(bucket, key, requestId, options, async ({ keyValue }, call, progress) =>
+    const requestId = checkedRequestId(options, shapes.touch);
+    const build = () => this.#requests.touch(bucket, key, options, requestId);
+    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
       touchResultOf(await keyValue.touch(asSent(request, progress), call)),
     );
   }
@@ -222,78 +283,28 @@ export class Client {
     requestId: Uint8Array,
     options: Pick<ReadOptions, 'consistency' | 'replicas'> & CallOptions = {},
   ): Promise<WriteOutcomeResult> {
-    const request = prepared(false, () => this.#requests.writeOutcome(bucket, key, requestId, options));
-    return this.#run(bucket, key, undefined, options, async ({ keyValue }, call) =>
+    checkOptions(options, shapes.get, false);
+    const build = () => this.#requests.writeOutcome(bucket, key, requestId, options);
+    return this.#run(bucket, key, undefined, options, build, async (request, { keyValue }, call) =>
       writeOutcomeResultOf(await keyValue.getWriteOutcome(request, call)),
     );
   }
 
-  /**
-   * Reads up to 1,000 keys and yields one result per key, in any order. A failed item is yielded as a result, not thrown. If the
-   * call itself fails, throws a KindredError that applies to every item that has no result yet.
-   */
-  async *batchGet(
-    keys: readonly BatchKey[],
-    options: BatchGetOptions = {},
-  ): AsyncGenerator<BatchResult<GetResult>, void, undefined> {
-    const request = prepared(false, () => ({
-      keys: keys.map(({ bucket, key }) => wireKey(bucket, key)),
-      options: this.#requests.wireReadOptions(options),
-    }));
-    this.#throwIfClosed(undefined);
-    yield* runBatch(
-      {
-        isWrite: false,
-        size: keys.length,
-        requestId: () => undefined,
-        send: (items, { keyValue }, call) =>
-          keyValue.batchGet(
-            { ...request, keys: items.flatMap(({ place }) => request.keys[place] ?? []) },
-            call,
-          ),
-        read: ({ result }) => (result === undefined ? undefined : getResultOf(result)),
-      },
-      this.#attempts,
-      options,
-    );
+  /** Reads up to 1,000 keys. Await the batch to get the results in order, or iterate over it to get each one as it arrives. */
+  batchGet(keys: readonly BatchKey[], options: BatchGetOptions = {}): Batch<GetResult> {
+    return batchGet(this.#streamCalls, keys, options);
   }
 
-  /** Applies up to 1,000 independent writes. Yields results in the same way as {@link batchGet}. */
-  async *batchWrite(
-    mutations: readonly Mutation[],
-    options: BatchWriteOptions = {},
-  ): AsyncGenerator<BatchResult<WriteResult>, void, undefined> {
-    const batchId = options.requestId ?? newRequestId();
-    const requestIds = mutations.map(({ requestId }, place) => requestId ?? itemRequestId(batchId, place));
-    const writes = prepared(true, () =>
-      mutations.map((mutation, place) =>
-        this.#requests.mutation(mutation, options, requestIds[place] as Uint8Array),
-      ),
-    );
-    const writeAsSent = (item: OpenItem): WireMutation[] => {
-      const op = writes[item.place];
-      return op === undefined ? [] : [{ op: itemAsSent(op, item) }];
-    };
-    this.#throwIfClosed(requestIds[0]);
-    yield* runBatch(
-      {
-        isWrite: true,
-        size: mutations.length,
-        requestId: (place) => requestIds[place],
-        send: (items, { keyValue }, call) =>
-          keyValue.batchWrite({ mutations: items.flatMap(writeAsSent) }, call),
-        read: ({ result }) =>
-          result === undefined || result.$case === 'update' ? undefined : writeResultOf(result.value),
-      },
-      this.#attempts,
-      options,
-    );
+  /** Sends up to 1,000 independent writes immediately. Read the results in the same way as for {@link batchGet}. */
+  batchWrite(mutations: readonly Mutation[], options: BatchWriteOptions = {}): Batch<WriteResult> {
+    return batchWrite(this.#streamCalls, mutations, options);
   }
 
   /**
    * Reads a key, resolves its siblings, calls `change`, and writes the result with the context of the read. If it loses a race with
    * another writer, it retries until `timeoutMs` elapses. `change` can be called again, but only if its previous result wasn't
-   * applied. Throws ConflictError if the key has siblings and no resolver.
+   * applied. Throws ConflictError if the key has siblings and no resolver. The write replaces the key's expiration time unless you
+   * set `keepExpiry`.
    */
   async update(
     bucket: string,
@@ -301,19 +312,10 @@ export class Client {
     change: UpdateFunction,
     options: UpdateOptions = {},
   ): Promise<UpdateResult> {
-    return updateKey(
-      {
-        get: (call) => this.get(bucket, key, call),
-        put: (value, call) => this.put(bucket, key, value, call),
-        delete: (call) => this.delete(bucket, key, call),
-      },
-      change,
-      {
-        ...options,
-        resolver: options.resolver ?? this.#resolvers.get(bucketOf(bucket)),
-        timeoutMs: options.timeoutMs ?? this.#attempts.defaults.timeoutMs,
-      },
-    );
+    checkOptions(options, shapes.update, true);
+    if (typeof change !== 'function')
+      throw new InvalidArgument('change', `must be a function, but got ${described(change)}`).toError(true);
+    return this.#update(bucket, key, change, options, false);
   }
 
   /**
@@ -321,7 +323,11 @@ export class Client {
    * in flight, the counter collects further additions and sends them together in the next call.
    */
   counter(bucket: string, key: Key, options: CounterOptions = {}): Counter {
-    return new Counter(this.#dataType(bucket, key, options), options.path ?? [], options.exact ?? false);
+    return new Counter(
+      this.#dataType(bucket, key, options, shapes.counter),
+      options.path ?? [],
+      options.exact ?? false,
+    );
   }
 
   /** Returns a CRDT set of strings. */
@@ -382,7 +388,8 @@ export class Client {
 
   /** Returns the nodes of the cluster. */
   async topology(options: CallOptions = {}): Promise<Topology> {
-    this.#throwIfClosed(undefined);
+    checkOptions(options, shapes.call, false);
+    throwIfClosed(this.#endpoints, undefined);
     return this.#attempts.run(
       {
         isWrite: false,
@@ -399,14 +406,15 @@ export class Client {
   async *watchTopology(
     options: Pick<CallOptions, 'signal' | 'attempts'> = {},
   ): AsyncGenerator<Topology, void, undefined> {
-    this.#throwIfClosed(undefined);
+    checkOptions(options, shapes.call, false);
+    throwIfClosed(this.#endpoints, undefined);
     const attemptsMax = options.attempts ?? this.#attempts.defaults.attempts;
     yield* watchTopology(this.#endpoints, this.#attempts, { signal: options.signal, attemptsMax });
   }
 
   /** Returns a key's ring position and replicas, computed on the client in the same way as for direct routing. */
   async locate(bucket: string, key: Key): Promise<KeyPlacement> {
-    this.#throwIfClosed(undefined);
+    throwIfClosed(this.#endpoints, undefined);
     return this.#routing.place(bucket, key);
   }
 
@@ -419,40 +427,94 @@ export class Client {
     this.close();
   }
 
-  #dataType(bucket: string, key: Key, options: DataTypeOptions): DataTypeCalls {
+  #update(
+    bucket: string,
+    key: Key,
+    change: UpdateFunction,
+    options: UpdateOptions,
+    keepsExpiryByDefault: boolean,
+  ): Promise<UpdateResult> {
+    return updateKey(
+      {
+        get: (call) => this.get(bucket, key, call),
+        put: (value, call) => this.put(bucket, key, value, call),
+        delete: (call) => this.delete(bucket, key, call),
+      },
+      change,
+      {
+        ...options,
+        resolver: options.resolver ?? this.#resolvers.get(prepared(true, () => bucketOf(bucket))),
+        timeoutMs: options.timeoutMs ?? this.#attempts.defaults.timeoutMs,
+        keepsExpiryByDefault,
+      },
+    );
+  }
+
+  #dataType(
+    bucket: string,
+    key: Key,
+    options: DataTypeOptions,
+    shape: Shape = shapes.dataType,
+  ): DataTypeCalls {
+    checkOptions(options, shape, false);
     return {
       update: async (changes) => {
         const requestId = newRequestId();
-        const request = prepared(true, () => this.#requests.update(bucket, key, changes, options, requestId));
-        return this.#run(bucket, key, requestId, options, async ({ keyValue }, call, { attempt }) => {
-          const sent = { ...request, options: { ...request.options, retry: attempt > 1 } };
-          return await keyValue.update(sent, call);
-        });
+        const build = () => this.#requests.update(bucket, key, changes, options, requestId);
+        return this.#run(
+          bucket,
+          key,
+          requestId,
+          options,
+          build,
+          async (request, { keyValue }, call, { attempt }) => {
+            const sent = { ...request, options: { ...request.options, retry: attempt > 1 } };
+            return await keyValue.update(sent, call);
+          },
+        );
       },
       read: async () => {
-        const request = prepared(false, () => this.#requests.get(bucket, key, options.read ?? {}));
-        return this.#run(bucket, key, undefined, options, async ({ keyValue }, call) =>
+        const build = () => this.#requests.get(bucket, key, options.read ?? {});
+        return this.#run(bucket, key, undefined, options, build, async (request, { keyValue }, call) =>
           mergedValueOf(await keyValue.get(request, call)),
         );
       },
     };
   }
 
-  #run<Result>(
+  #run<Request, Result>(
     bucket: string,
     key: Key,
     requestId: Uint8Array | undefined,
     options: CallOptions,
-    send: (endpoint: Endpoint, call: StubCall, progress: Progress) => Promise<Result>,
+    build: () => Request,
+    send: (request: Request, endpoint: Endpoint, call: StubCall, progress: Progress) => Promise<Result>,
   ): Promise<Result> {
-    this.#throwIfClosed(requestId);
-    const preferred = this.#isRoutedDirectly ? this.#routing.preferred(bucket, key) : undefined;
-    return this.#attempts.run({ isWrite: requestId !== undefined, requestId, preferred, send }, options);
-  }
-
-  #throwIfClosed(requestId: Uint8Array | undefined): void {
-    if (!this.#endpoints.isClosed) return;
     const isWrite = requestId !== undefined;
-    throw errorOf(alreadyClosed('the client'), { isWrite, requestId, attempts: 0, isUncertain: false });
+    return this.#requests.linearizable.retried(bucket, () => {
+      const request = prepared(isWrite, build);
+      throwIfClosed(this.#endpoints, requestId);
+      const preferred = this.#isRoutedDirectly ? this.#routing.preferred(bucket, key) : undefined;
+      return this.#attempts.run(
+        {
+          isWrite,
+          requestId,
+          preferred,
+          send: (endpoint, call, progress) => send(request, endpoint, call, progress),
+        },
+        options,
+      );
+    });
   }
+}
+
+function checkClientOptions(options: ClientOptions): void {
+  const problem = optionsProblem(options, shapes.client);
+  if (problem !== undefined) throw new TypeError(problem.message);
+}
+
+/** Checks the options of a write, and returns its request ID. */
+function checkedRequestId(options: Pick<WriteOptions, 'requestId'>, shape: Shape): Uint8Array {
+  checkOptions(options, shape, true);
+  return options.requestId ?? newRequestId();
 }

@@ -1,5 +1,6 @@
 /** Conditional writes, which require a bucket with `conflict_policy: linearizable`. */
 
+import { described } from './check-options.ts';
 import { Context } from './context.ts';
 import { InvalidArgument } from './error.ts';
 import type { DeleteResponse, PutResponse, Condition as WireCondition } from './gen/kindred/v1/kv.ts';
@@ -18,13 +19,13 @@ import { Value } from './value.ts';
  *
  * - `absent`: the key has no value.
  * - `present`: the key has a value.
- * - `revision`: the key hasn't been written since this revision.
+ * - `revision`: the key hasn't been written since this revision. It is an error if the revision is undefined.
  * - `data`: the current value is exactly this data. It doesn't matter whether the value was changed and then changed back.
  */
 export type Condition =
   | 'absent'
   | 'present'
-  | { readonly revision: number }
+  | { readonly revision: number | undefined }
   | { readonly data: Uint8Array | string };
 
 /** Options for a conditional write. */
@@ -68,13 +69,21 @@ export const exact: WriteOptions = {
 
 export function wireCondition(condition: Condition): WireCondition {
   if (condition === 'absent' || condition === 'present') return { test: { $case: condition, value: true } };
-  if (typeof condition === 'object' && 'revision' in condition) {
+  const isObject = typeof condition === 'object' && condition !== null;
+  if (isObject && 'revision' in condition) {
     const { revision } = condition;
+    if (typeof revision !== 'number') {
+      const hint = revision === undefined ? '; only keys in a linearizable bucket have revisions' : '';
+      throw new InvalidArgument(
+        'condition.revision',
+        `must be a number, but got ${described(revision)}${hint}`,
+      );
+    }
     if (Number.isSafeInteger(revision) && revision >= 0)
       return { test: { $case: 'revision', value: revision } };
     throw new InvalidArgument('condition.revision', `invalid revision ${revision}`);
   }
-  if (typeof condition === 'object' && 'data' in condition) {
+  if (isObject && 'data' in condition) {
     return { test: { $case: 'data', value: new Value(condition.data).data } };
   }
   throw new InvalidArgument('condition', "must be 'absent', 'present', { revision } or { data }");

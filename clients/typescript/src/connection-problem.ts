@@ -37,6 +37,10 @@ const tlsErrors: readonly (readonly [RegExp, string])[] = [
 ];
 
 const others: readonly (readonly [RegExp, string])[] = [
+  [
+    /^Protocol error/,
+    "the port does not speak gRPC: if this is a node's HTTP port, use its client port (7400 by default) instead",
+  ],
   [/\bECONNREFUSED\b/, 'connection refused'],
   [/\bENOTFOUND\b|\bEAI_AGAIN\b|^Name resolution failed/, 'the host name cannot be resolved'],
 ];

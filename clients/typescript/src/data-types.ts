@@ -3,6 +3,7 @@
  * method that changes a value returns the resulting value.
  */
 
+import { described } from './check-options.ts';
 import { ExactAdder, isInt64 } from './exact-adder.ts';
 import type { Change, UpdateResponse } from './gen/kindred/v1/kv.ts';
 import type { MergedValue } from './gen/kindred/v1/types.ts';
@@ -241,6 +242,8 @@ export class Extremum {
 }
 
 function integerOf(value: number | bigint): bigint {
+  if (typeof value !== 'number' && typeof value !== 'bigint')
+    throw new TypeError(`the amount must be a number or a bigint, but got ${described(value)}`);
   if (typeof value === 'number' && !Number.isSafeInteger(value))
     throw new RangeError(`${value} is not a safe integer: pass a whole number or a bigint`);
   const integer = BigInt(value);
@@ -249,6 +252,9 @@ function integerOf(value: number | bigint): bigint {
 }
 
 function bytesOf(text: string): Uint8Array {
+  // `Buffer.from` would turn an array of members into one meaningless member.
+  if (typeof text !== 'string')
+    throw new TypeError(`each member must be a string argument, but got ${described(text)}`);
   return Buffer.from(text);
 }
 

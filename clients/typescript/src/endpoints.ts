@@ -1,5 +1,5 @@
 /**
- * A client's connections, with one channel per endpoint. Operations go round-robin to the connected endpoints, and skip broken ones
+ * A client's connections, with one channel per endpoint for short calls. Operations go round-robin to the connected endpoints, and skip broken ones
  * while gRPC reconnects them.
  */
 
@@ -10,8 +10,9 @@ import { type Channel, ClientError, createChannel, createClientFactory } from 'n
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
+import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
 import { type TopologyServiceClient, TopologyServiceDefinition } from './gen/kindred/v1/topology.ts';
-import { type WatchServiceClient, WatchServiceDefinition } from './gen/kindred/v1/watch.ts';
+import { StreamConnections } from './stream-connections.ts';
 import { deferred, resolvedOrAborted } from './waiting.ts';
 
 /** TLS settings. All values are PEM-encoded. */
@@ -34,8 +35,10 @@ export class Endpoint {
   readonly keyValue: KeyValueServiceClient;
   readonly topology: TopologyServiceClient;
   readonly bucket: BucketServiceClient;
-  readonly watch: WatchServiceClient;
-  readonly #channel: Channel;
+  readonly operation: OperationServiceClient;
+  /** Use these connections for long-lived streams, instead of the stubs above. */
+  readonly streams: StreamConnections;
+  readonly channel: Channel;
   readonly #onChange: () => void;
   /** The time at which a caller first started waiting for the current connection attempt. */
   #connectingSinceMs: number | undefined;
@@ -43,7 +46,7 @@ export class Endpoint {
   constructor(address: string, credentials: ChannelCredentials, onChange: () => void, options: object = {}) {
     this.address = address;
     this.#onChange = onChange;
-    this.#channel = createChannel(address, credentials, {
+    const channelOptions = {
       // Disable gRPC's retries. Only the client can tell whether a retry is safe and how it affects the write outcome.
       'grpc.enable_retries': 0,
       // Together, the keepalive settings detect a hung node within 15 seconds.
@@ -59,22 +62,24 @@ export class Endpoint {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.primary_user_agent': 'kindred-typescript',
       ...options,
-    });
+    };
+    this.channel = createChannel(address, credentials, channelOptions);
+    this.streams = new StreamConnections(() => createChannel(address, credentials, channelOptions));
     const factory = createClientFactory();
-    this.keyValue = factory.create(KeyValueServiceDefinition, this.#channel);
-    this.topology = factory.create(TopologyServiceDefinition, this.#channel);
-    this.bucket = factory.create(BucketServiceDefinition, this.#channel);
-    this.watch = factory.create(WatchServiceDefinition, this.#channel);
+    this.keyValue = factory.create(KeyValueServiceDefinition, this.channel);
+    this.topology = factory.create(TopologyServiceDefinition, this.channel);
+    this.bucket = factory.create(BucketServiceDefinition, this.channel);
+    this.operation = factory.create(OperationServiceDefinition, this.channel);
     this.#watch();
   }
 
   get isConnected(): boolean {
-    return this.#channel.getConnectivityState(false) === connectivityState.READY;
+    return this.channel.getConnectivityState(false) === connectivityState.READY;
   }
 
   /** Starts connecting if necessary. Returns false if the last attempt failed or the channel is closed. */
   connect(): boolean {
-    const state = this.#channel.getConnectivityState(true);
+    const state = this.channel.getConnectivityState(true);
     return state !== connectivityState.TRANSIENT_FAILURE && state !== connectivityState.SHUTDOWN;
   }
 
@@ -104,14 +109,15 @@ export class Endpoint {
   }
 
   close(): void {
-    this.#channel.close();
+    this.channel.close();
+    this.streams.close();
   }
 
   #watch(): void {
-    const state = this.#channel.getConnectivityState(false);
+    const state = this.channel.getConnectivityState(false);
     if (state === connectivityState.SHUTDOWN) return;
     if (state === connectivityState.READY) this.#connectingSinceMs = undefined;
-    this.#channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => {
+    this.channel.watchConnectivityState(state, Number.POSITIVE_INFINITY, () => {
       this.#onChange();
       this.#watch();
     });
@@ -156,6 +162,11 @@ export class Endpoints {
     this.#isLoopbackOnly = hasToken && tls === undefined;
     if (addresses.length === 0) throw new TypeError('a client needs at least one endpoint');
     for (const address of addresses) {
+      if (/[,@]|:\/\//.test(address)) {
+        throw new TypeError(
+          "each endpoint in an array must be one host:port; pass a URL or a comma-separated list as a string, as in new Client('kindred://a,b')",
+        );
+      }
       if (!/^[^/]+:\d+$/.test(address))
         throw new TypeError(`endpoint "${address}" must be host:port, such as 127.0.0.1:7400`);
       if (!this.mayUse(address))
@@ -163,6 +174,11 @@ export class Endpoints {
     }
     this.#tls = tls;
     this.#rotation = [...new Set(addresses)].map((address) => this.at(address));
+  }
+
+  /** The endpoints that were passed to the constructor. */
+  get configured(): readonly Endpoint[] {
+    return this.#rotation;
   }
 
   get isClosed(): boolean {
@@ -234,6 +250,14 @@ export class Endpoints {
       if (this.isClosed || !this.#rotation.some((one) => one.connect())) return 'unreachable';
       await resolvedOrAborted(changed, signal);
     }
+  }
+
+  /** Returns the connected endpoint with the fewest streams, preferring those that aren't in `tried`. `first` wins a tie. */
+  leastLoaded(first: Endpoint, tried: ReadonlySet<Endpoint>): Endpoint {
+    const connected = [first, ...this.#rotation].filter(({ isConnected }) => isConnected);
+    const untried = connected.filter((endpoint) => !tried.has(endpoint));
+    if (untried.length === 0) return first;
+    return untried.reduce((best, one) => (one.streams.count < best.streams.count ? one : best));
   }
 
   /** Returns why each configured endpoint is unreachable. Concurrent callers share one result. */

@@ -109,7 +109,7 @@ export class KindredError extends Error {
 }
 
 /**
- * An update couldn't resolve a key's siblings. Either the key has no resolver, the resolver threw (see `cause`), or the update kept
+ * An update or a typed read couldn't resolve a key's siblings. Either the key has no resolver, the resolver threw (see `cause`), or the update kept
  * losing races to other clients until `timeoutMs` or `updateAttempts` ran out. Merge `versions` and put the result with `context`.
  * If the outcome is `APPLIED`, the change is already stored as one of the siblings, so don't retry it.
  */
@@ -123,7 +123,7 @@ export class ConflictError extends KindredError {
     conflict: {
       readonly versions: readonly Version[];
       readonly context: Context;
-      readonly outcome: 'NOT_APPLIED' | 'APPLIED';
+      readonly outcome: 'NONE' | 'NOT_APPLIED' | 'APPLIED';
       readonly attempts: number;
     },
     options?: ErrorOptions,

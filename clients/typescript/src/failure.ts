@@ -65,11 +65,10 @@ export function failureOfCall(error: unknown, trailer: Metadata | undefined, end
   const isCutOff = detail === undefined && isCancelledByOthers(error);
   return {
     code: isCutOff ? 'UNAVAILABLE' : statusCodeOf(error.code),
-    message: isCutOff ? `the server ended the call: ${error.details}` : error.details,
+    message: isCutOff ? `the server ended the call: ${error.details}` : withAdvice(error.details),
     detail,
     endpoint,
-    isUnsent:
-      detail === undefined && /^(No connection established|Name resolution failed)/.test(error.details),
+    isUnsent: detail === undefined && NEVER_SENT.test(error.details),
     isFinal: false,
     cause: error,
   };
@@ -288,6 +287,24 @@ export function prepared<Request>(isWrite: boolean, prepare: () => Request): Req
   }
 }
 
+/** Throws KindredError if the client is closed. `requestId` is undefined for reads. */
+export function throwIfClosed(
+  client: { readonly isClosed: boolean },
+  requestId: Uint8Array | undefined,
+): void {
+  if (!client.isClosed) return;
+  const isWrite = requestId !== undefined;
+  throw errorOf(alreadyClosed('the client'), { isWrite, requestId, attempts: 0, isUncertain: false });
+}
+
+function withAdvice(message: string): string {
+  return /HTTP status code 413\b/.test(message)
+    ? `${message}: a proxy limits the size of requests, and counts a whole pipeline as one request; in nginx, set client_max_body_size 0`
+    : message;
+}
+
+/** The messages that grpc-js reports for a call that never had a connection. */
+const NEVER_SENT = /^(No connection established|Name resolution failed|Channel closed before call started)/;
 const DETAILS_TRAILER = 'grpc-status-details-bin';
 /** The message that grpc-js reports when the caller cancels a call. */
 const CANCELLED_BY_CALLER = 'Cancelled on client';

@@ -3,6 +3,9 @@
  * the bucket name. The group may contain more slashes.
  */
 
+import { described } from './check-options.ts';
+import { InvalidArgument } from './error.ts';
+
 /** A bucket, or a group in it. */
 export interface Place {
   /** Empty for the default bucket. */
@@ -11,6 +14,8 @@ export interface Place {
 }
 
 export function placeOf(name: string): Place {
+  if (typeof name !== 'string')
+    throw new InvalidArgument('key.bucket', `must be the name of a bucket, but got ${described(name)}`);
   const slash = name.indexOf('/');
   // Keep a trailing slash in the bucket name so that the server rejects it. Otherwise, a program that forgot to append the group
   // would silently access ungrouped keys.

@@ -1,5 +1,23 @@
-export type { BatchKey, BatchResult, Mutation } from './batch.ts';
+export type { BatchKey, Mutation } from './batch.ts';
+export { type Batch, BatchError, type BatchResult, type BatchSuccess } from './batch-results.ts';
+export {
+  type Bucket,
+  type BucketChange,
+  type BucketDeleteOptions,
+  type BucketEntry,
+  type BucketEvent,
+  type BucketListOptions,
+  type BucketOptions,
+  type BucketPutOptions,
+  type BucketReadOptions,
+  type BucketUpdateOptions,
+  type BucketWatch,
+  type BucketWatchOptions,
+  lastValue,
+  type ValueResolver,
+} from './bucket.ts';
 export { Client, type ClientOptions } from './client.ts';
+export type { Codec } from './codec.ts';
 export type { Applied, CompareOptions, CompareResult, Condition, NotApplied } from './condition.ts';
 export { Context } from './context.ts';
 export type {
@@ -11,7 +29,9 @@ export type {
   Register,
   SharedSet,
 } from './data-types.ts';
+export type { DeletePrefixOptions } from './delete-prefix.ts';
 export type { TlsOptions } from './endpoints.ts';
+export type { BucketSettings, ConflictPolicy } from './ensure-bucket.ts';
 export {
   ConflictError,
   type ErrorDetail,

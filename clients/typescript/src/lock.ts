@@ -1,6 +1,7 @@
 /** A lock is a key that its holder writes and keeps renewing. The key expires if the holder dies. See `lease.ts` for details. */
 
 import { hostname } from 'node:os';
+import { checkOptions, shapes } from './check-options.ts';
 import type { Client } from './client.ts';
 import { type CompareResult, exact } from './condition.ts';
 import { InvalidArgument, KindredError, ownDetail } from './error.ts';
@@ -77,6 +78,7 @@ export async function acquireLock(
   options: LockOptions,
   timeoutMs: number,
 ): Promise<Lock> {
+  checkOptions(options, shapes.lock, true);
   const { ttlMs = TTL_MS_DEFAULT, waitMs = Number.POSITIVE_INFINITY, signal } = options;
   const { holder = `${hostname()} ${process.pid}` } = options;
   if (!(ttlMs > 0)) throw new InvalidArgument('ttl', 'must be greater than zero').toError(true);
@@ -128,7 +130,7 @@ class LockKey implements LeaseKey<KindredError> {
       this.lastPut = await this.#client.putIfAbsent(this.#bucket, this.name, this.#holder, options);
     } catch (error) {
       if (error instanceof KindredError && this.isUncertain(error)) this.uncertainPut = error;
-      throw error;
+      throw explained(error, this.#bucket);
     }
     if (!this.lastPut.applied) return 'held';
     return this.lastPut.report.replayed ? 'replayed' : 'applied';
@@ -169,6 +171,20 @@ class LockKey implements LeaseKey<KindredError> {
     if (isFirstTry) return isUnavailable && outcome === 'UNKNOWN';
     return isUnavailable || code === 'INTERNAL' || code === 'UNKNOWN';
   }
+}
+
+/** Rewords the rejection from a bucket that isn't linearizable, because it names fields that the caller of `lock` never set. */
+function explained(error: unknown, bucket: string): unknown {
+  if (
+    !(error instanceof KindredError) ||
+    !/^(condition|options\.consistency)$/.test(error.detail?.field ?? '')
+  )
+    return error;
+  return new KindredError(
+    `a lock requires a linearizable bucket, but "${bucket}" is not linearizable; create one with ensureBucket('locks', { conflictPolicy: 'LINEARIZABLE' })`,
+    error,
+    { cause: error },
+  );
 }
 
 /** Reports whether another client has written the key, which means that the lock is lost. */

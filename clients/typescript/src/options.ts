@@ -1,6 +1,7 @@
 /** Call options and their conversion to protobuf messages. */
 
-import type { Context } from './context.ts';
+import { described } from './check-options.ts';
+import { Context } from './context.ts';
 import { InvalidArgument } from './error.ts';
 import type { Duration } from './gen/google/protobuf/duration.ts';
 import type { Timestamp } from './gen/google/protobuf/timestamp.ts';
@@ -124,10 +125,14 @@ export interface BatchGetOptions extends Omit<ReadOptions, 'minContext'>, CallOp
 /** Defaults for the items of a batch write. Each item gets its own request ID, derived from `requestId` if that is set. */
 export interface BatchWriteOptions extends WriteOptions, CallOptions {}
 
-export function keyBytes(key: Key): Uint8Array {
+export function keyBytes(key: Key, field = 'key.key'): Uint8Array {
   if (typeof key === 'string') return Buffer.from(key);
   if (key instanceof Uint8Array) return key;
-  throw new InvalidArgument('key.key', 'must be a string or a Uint8Array');
+  const hint =
+    key === undefined && field === 'key.key'
+      ? "; the client's methods take the bucket first, as in client.get('default', 'ann')"
+      : '';
+  throw new InvalidArgument(field, `must be a string or a Uint8Array, but got ${described(key)}${hint}`);
 }
 
 /** `name` is a bucket or `bucket/group`. */
@@ -138,18 +143,14 @@ export function wireKey(name: string, key: Key): WireKey {
 }
 
 function wireLevel(field: string, level: ConsistencyLevel): WireLevel {
-  return enumValue(field, WireLevel, `CONSISTENCY_LEVEL_${level}`);
+  return enumValue(field, WireLevel, 'CONSISTENCY_LEVEL_', level);
 }
 
 export function wireReadOptions(options: ReadOptions): WireReadOptions {
   return {
     strength: wireStrength(options),
     minContext: wireContext(options.minContext),
-    onConflict: enumValue(
-      'options.on_conflict',
-      WireConflictMode,
-      `CONFLICT_MODE_${options.onConflict ?? 'UNSPECIFIED'}`,
-    ),
+    onConflict: enumValue('options.on_conflict', WireConflictMode, 'CONFLICT_MODE_', options.onConflict),
     omitData: options.omitData ?? false,
     fallback: (options.fallback ?? []).map((level) => wireLevel('options.fallback', level)),
   };
@@ -158,20 +159,17 @@ export function wireReadOptions(options: ReadOptions): WireReadOptions {
 export function wireWriteOptions(options: WriteOptions, requestId: Uint8Array): WireWriteOptions {
   return {
     strength: wireStrength(options),
-    handoff: enumValue('options.handoff', WireHandoff, `HANDOFF_${options.handoff ?? 'UNSPECIFIED'}`),
-    durability: enumValue(
-      'options.durability',
-      WireDurability,
-      `DURABILITY_${options.durability ?? 'UNSPECIFIED'}`,
-    ),
+    handoff: enumValue('options.handoff', WireHandoff, 'HANDOFF_', options.handoff),
+    durability: enumValue('options.durability', WireDurability, 'DURABILITY_', options.durability),
     requestId,
     // A request with a caller-supplied ID may have been sent before.
     retry: options.requestId === undefined ? undefined : true,
   };
 }
 
-export function wireContext(context: Context | undefined): Uint8Array {
-  return context?.bytes ?? noBytes;
+/** Also accepts the text form, because a context that went through JSON arrives as a string that is typed as `any`. */
+export function wireContext(context: Context | string | undefined): Uint8Array {
+  return (typeof context === 'string' ? Context.parse(context) : context)?.bytes ?? noBytes;
 }
 
 export function wireCausality(options: Causality): PutRequest['causality'] {
@@ -179,9 +177,9 @@ export function wireCausality(options: Causality): PutRequest['causality'] {
   if (context !== undefined && blind !== undefined) {
     throw new InvalidArgument('causality', 'set a context or a blind mode, not both');
   }
-  if (context !== undefined) return { $case: 'context', value: context.bytes };
+  if (context !== undefined) return { $case: 'context', value: wireContext(context) };
   if (blind !== undefined)
-    return { $case: 'blind', value: enumValue('blind', WireBlindWrite, `BLIND_WRITE_${blind}`) };
+    return { $case: 'blind', value: enumValue('blind', WireBlindWrite, 'BLIND_WRITE_', blind) };
   return undefined;
 }
 
@@ -243,14 +241,20 @@ function wireTimestamp(field: string, time: Date): Timestamp {
 }
 
 /** Looks up an enum value by name. Throws for an unknown name, which would otherwise be sent as 0 and treated as the default. */
-function enumValue<Table extends Readonly<Record<string, number>>, Name extends keyof Table & string>(
+export function enumValue<Table extends Readonly<Record<string, number>>>(
   field: string,
   table: Table,
-  name: Name,
-): Table[Name] {
-  const value = Object.hasOwn(table, name) ? table[name] : undefined;
-  if (value === undefined) throw new InvalidArgument(field, `unknown value ${name}`);
-  return value;
+  prefix: string,
+  name = 'UNSPECIFIED',
+): Table[keyof Table] {
+  const value = table[prefix + name];
+  if (value !== undefined) return value as Table[keyof Table];
+  const names = Object.keys(table)
+    .filter((known) => (table[known] ?? 0) > 0)
+    .map((known) => known.slice(prefix.length));
+  const similar = names.find((known) => known === name.toUpperCase().replaceAll('-', '_'));
+  const advice = similar === undefined ? `use one of ${names.join(', ')}` : `did you mean '${similar}'?`;
+  throw new InvalidArgument(field, `unknown value '${name}'; ${advice}`);
 }
 
 function countDefined(...values: readonly unknown[]): number {

@@ -76,8 +76,9 @@ export class PipelineStream {
 
   async #run(call: StubCall, { onEnd, onTokenRejected }: StreamEvents): Promise<void> {
     let failure: Failure;
+    const { stubs, release } = this.#endpoint.streams.reserve();
     try {
-      for await (const { results } of this.#endpoint.keyValue.pipeline(this.#messages(), call)) {
+      for await (const { results } of stubs.keyValue.pipeline(this.#messages(), call)) {
         for (const result of results) {
           const operation = this.#sent.get(result.id);
           this.#sent.delete(result.id);
@@ -90,6 +91,7 @@ export class PipelineStream {
     } catch (error) {
       failure = failureOfCall(error, call.trailer, this.#endpoint.address);
     }
+    release();
     this.#isEnding = true;
     this.#wakeWriter();
     onEnd();

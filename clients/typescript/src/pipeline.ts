@@ -4,6 +4,7 @@
  */
 
 import type { Attempts } from './attempts.ts';
+import { checkOptions, shapes } from './check-options.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { InvalidArgument } from './error.ts';
 import { alreadyClosed, errorOf, failureOfCall, noConnection, prepared } from './failure.ts';
@@ -37,6 +38,9 @@ export interface PipelineDependencies {
   readonly requests: Requests;
   readonly routing: Routing | undefined;
 }
+
+/** Builds an operation's request. Throws InvalidArgument. */
+type Build = () => NonNullable<Operation['op']>;
 
 const IN_FLIGHT_DEFAULT = 1024;
 /** How long to wait for nodes to end their streams. A node with no pending operations ends its stream immediately. */
@@ -74,6 +78,7 @@ export class Pipeline {
 
   /** Use `Client.pipeline`. */
   constructor(dependencies: PipelineDependencies, options: PipelineOptions = {}) {
+    checkOptions(options, shapes.pipeline, false);
     this.#endpoints = dependencies.endpoints;
     this.#attempts = dependencies.attempts;
     this.#requests = dependencies.requests;
@@ -94,55 +99,50 @@ export class Pipeline {
 
   /** Reads a key, like `Client.get`. */
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
-    const value = prepared(false, () => this.#requests.get(bucket, key, options));
-    return this.#submit<GetResult>({ $case: 'get', value }, bucket, key, options, undefined, 0, (result) =>
+    checkOptions(options, shapes.get, false);
+    const build: Build = () => ({ $case: 'get', value: this.#requests.get(bucket, key, options) });
+    return this.#submit<GetResult>(build, bucket, key, options, undefined, 0, (result) =>
       result?.$case === 'get' ? this.#seen(bucket, getResultOf(result.value)) : undefined,
     );
   }
 
   /** Stores a value, like `Client.put`. */
   async put(bucket: string, key: Key, content: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
+    checkOptions(options, shapes.put, true);
     const requestId = options.requestId ?? newRequestId();
-    const value = prepared(true, () => this.#requests.put(bucket, key, content, options, requestId));
+    const build: Build = () => ({
+      $case: 'put',
+      value: this.#requests.put(bucket, key, content, options, requestId),
+    });
     const size = prepared(true, () => sizeOf(Value.of(content)));
-    return this.#submit<WriteResult>(
-      { $case: 'put', value },
-      bucket,
-      key,
-      options,
-      requestId,
-      size,
-      (result) => (result?.$case === 'put' ? this.#seen(bucket, writeResultOf(result.value)) : undefined),
+    return this.#submit<WriteResult>(build, bucket, key, options, requestId, size, (result) =>
+      result?.$case === 'put' ? this.#seen(bucket, writeResultOf(result.value)) : undefined,
     );
   }
 
   /** Deletes a key, like `Client.delete`. */
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
+    checkOptions(options, shapes.delete, true);
     const requestId = options.requestId ?? newRequestId();
-    const value = prepared(true, () => this.#requests.delete(bucket, key, options, requestId));
-    return this.#submit<WriteResult>(
-      { $case: 'delete', value },
-      bucket,
-      key,
-      options,
-      requestId,
-      0,
-      (result) => (result?.$case === 'delete' ? this.#seen(bucket, writeResultOf(result.value)) : undefined),
+    const build: Build = () => ({
+      $case: 'delete',
+      value: this.#requests.delete(bucket, key, options, requestId),
+    });
+    return this.#submit<WriteResult>(build, bucket, key, options, requestId, 0, (result) =>
+      result?.$case === 'delete' ? this.#seen(bucket, writeResultOf(result.value)) : undefined,
     );
   }
 
   /** Changes a key's expiration time, like `Client.touch`. */
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
+    checkOptions(options, shapes.touch, true);
     const requestId = options.requestId ?? newRequestId();
-    const value = prepared(true, () => this.#requests.touch(bucket, key, options, requestId));
-    return this.#submit<TouchResult>(
-      { $case: 'touch', value },
-      bucket,
-      key,
-      options,
-      requestId,
-      0,
-      (result) => (result?.$case === 'touch' ? touchResultOf(result.value) : undefined),
+    const build: Build = () => ({
+      $case: 'touch',
+      value: this.#requests.touch(bucket, key, options, requestId),
+    });
+    return this.#submit<TouchResult>(build, bucket, key, options, requestId, 0, (result) =>
+      result?.$case === 'touch' ? touchResultOf(result.value) : undefined,
     );
   }
 
@@ -174,7 +174,7 @@ export class Pipeline {
   }
 
   #submit<Result>(
-    op: NonNullable<Operation['op']>,
+    build: Build,
     bucket: string,
     key: Key,
     options: CallOptions,
@@ -183,6 +183,7 @@ export class Pipeline {
     read: (result: OperationResult['result']) => Result | undefined,
   ): Promise<Result> {
     const isWrite = requestId !== undefined;
+    const op = prepared(isWrite, build);
     if (this.#isClosed || this.#endpoints.isClosed) {
       const closed = alreadyClosed(this.#endpoints.isClosed ? 'the client' : 'the pipeline');
       throw errorOf(closed, { isWrite, requestId, attempts: 0, isUncertain: false });
@@ -191,6 +192,11 @@ export class Pipeline {
     const preferred = (): Endpoint | undefined => this.#routing?.preferred(bucket, key);
     const operation = new PipelinedOperation<Result>({ op, requestId, budget, preferred, read, valueSize });
     operation.onRetry = () => this.#dispatch(operation);
+    operation.onRejected = (error) => {
+      const { linearizable } = this.#requests;
+      if (!linearizable.mayExplain(error)) return undefined;
+      return linearizable.lookUp(bucket).then((isLinearizable) => (isLinearizable ? build() : undefined));
+    };
     operation.onEnd = () => this.#ended(operation);
     if (this.#inFlight.size < this.#inFlightMax) this.#begin(operation);
     else this.#waiting.add(operation);

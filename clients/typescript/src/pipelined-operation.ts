@@ -1,5 +1,6 @@
 import { backoffMs } from './backoff.ts';
 import type { Endpoint } from './endpoints.ts';
+import type { KindredError } from './error.ts';
 import {
   errorOf,
   type Failure,
@@ -60,6 +61,8 @@ export class PipelinedOperation<Result> implements DispatchedOperation {
   onRetry: () => void = () => undefined;
   /** Called when the operation has succeeded or failed. */
   onEnd: () => void = () => undefined;
+  /** Called once if a node rejects the operation. It can provide a request without the client's default levels to send instead. */
+  onRejected: ((error: KindredError) => Promise<Operation['op']> | undefined) | undefined;
   readonly #requestId: Uint8Array | undefined;
   readonly #budget: RetryBudget;
   readonly #read: (result: OperationResult['result']) => Result | undefined;
@@ -102,7 +105,15 @@ export class PipelinedOperation<Result> implements DispatchedOperation {
   received(result: OperationResult, endpoint: Endpoint): void {
     if (this.isDone) return;
     if (result.status !== undefined) {
-      this.failed(failureOfItem(result.status, endpoint.address), endpoint);
+      const failure = failureOfItem(result.status, endpoint.address);
+      const replacement =
+        failure.code === 'INVALID_ARGUMENT' ? this.onRejected?.(this.#error(failure)) : undefined;
+      if (replacement === undefined) this.failed(failure, endpoint);
+      else
+        replacement.then(
+          (op) => this.#replace(op, failure),
+          () => this.#fail(failure),
+        );
       return;
     }
     try {
@@ -132,17 +143,30 @@ export class PipelinedOperation<Result> implements DispatchedOperation {
     this.#retryTimer = setTimeout(this.onRetry, waitMs);
   }
 
+  #replace(op: Operation['op'], failure: Failure): void {
+    this.onRejected = undefined;
+    if (op === undefined) {
+      this.#fail(failure);
+      return;
+    }
+    this.op = op;
+    this.#isSent = false;
+    this.onRetry();
+  }
+
   #fail(failure: Failure): void {
     if (this.isDone) return;
-    this.#result.reject(
-      errorOf(failure, {
-        isWrite: this.#requestId !== undefined,
-        requestId: this.#requestId,
-        attempts: this.attempts,
-        isUncertain: this.#isUncertain,
-      }),
-    );
+    this.#result.reject(this.#error(failure));
     this.#end();
+  }
+
+  #error(failure: Failure): KindredError {
+    return errorOf(failure, {
+      isWrite: this.#requestId !== undefined,
+      requestId: this.#requestId,
+      attempts: this.attempts,
+      isUncertain: this.#isUncertain,
+    });
   }
 
   #end(): void {

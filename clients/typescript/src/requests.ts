@@ -1,7 +1,9 @@
 import { randomFillSync } from 'node:crypto';
 import type { Progress } from './attempts.ts';
 import type { Mutation } from './batch.ts';
+import { optionsProblem, shapes } from './check-options.ts';
 import { type CompareOptions, type Condition, exact, wireCondition } from './condition.ts';
+import { InvalidArgument } from './error.ts';
 import type {
   Change,
   DeleteRequest,
@@ -16,6 +18,7 @@ import type {
   ReadOptions as WireReadOptions,
   WriteOptions as WireWriteOptions,
 } from './gen/kindred/v1/types.ts';
+import type { LinearizableBuckets } from './linearizable-buckets.ts';
 import {
   type DeleteOptions,
   type Expiry,
@@ -39,26 +42,35 @@ import { Value, type ValueLike } from './value.ts';
  * Builds requests from the caller's arguments and the client's defaults. Every method throws InvalidArgument for invalid arguments.
  */
 export class Requests {
+  /** The buckets to which the default levels don't apply. */
+  readonly linearizable: LinearizableBuckets;
   readonly #read: ReadOptions;
   readonly #write: WriteOptions;
 
-  constructor(read: ReadOptions, write: WriteOptions) {
+  constructor(read: ReadOptions, write: WriteOptions, linearizable: LinearizableBuckets) {
+    this.linearizable = linearizable;
     this.#read = read;
     this.#write = write;
   }
 
   get(bucket: string, key: Key, options: ReadOptions): GetRequest {
-    return { key: wireKey(bucket, key), options: this.wireReadOptions(options) };
+    return { key: wireKey(bucket, key), options: this.wireReadOptions(bucket, options) };
   }
 
   put(bucket: string, key: Key, value: ValueLike, options: PutOptions, requestId: Uint8Array): PutRequest {
+    if (value === undefined) {
+      throw new InvalidArgument(
+        'value',
+        "is missing; the client's methods take the bucket first, as in client.put('default', 'ann', 'hello')",
+      );
+    }
     const { data, contentType, metadata } = Value.of(value);
     return {
       key: wireKey(bucket, key),
       value: { data, contentType, metadata: { ...metadata } },
       causality: wireCausality(options),
       expiry: wireExpiry(options),
-      options: this.#wireWriteOptions(options, requestId),
+      options: this.#wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -66,7 +78,7 @@ export class Requests {
     return {
       key: wireKey(bucket, key),
       causality: wireCausality(options),
-      options: this.#wireWriteOptions(options, requestId),
+      options: this.#wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -100,7 +112,7 @@ export class Requests {
       key: wireKey(bucket, key),
       expiry: wireTouchExpiry(options),
       context: wireContext(options.context),
-      options: this.#wireWriteOptions(options, requestId),
+      options: this.#wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -116,7 +128,7 @@ export class Requests {
       changes: [...changes],
       context: wireContext(undefined),
       ttl: options.ttlMs === undefined ? undefined : wireDuration('ttl', options.ttlMs),
-      options: this.#wireWriteOptions(options, requestId),
+      options: this.#wireWriteOptions(bucket, options, requestId),
     };
   }
 
@@ -126,33 +138,44 @@ export class Requests {
     requestId: Uint8Array,
     options: ReadOptions,
   ): GetWriteOutcomeRequest {
-    return { key: wireKey(bucket, key), requestId, options: this.wireReadOptions(options) };
+    return { key: wireKey(bucket, key), requestId, options: this.wireReadOptions(bucket, options) };
   }
 
   /** Builds one write of a batch. The item's options override the batch's, which override the client's. */
   mutation(mutation: Mutation, batch: WriteOptions, requestId: Uint8Array): NonNullable<WireMutation['op']> {
-    const { bucket, key } = mutation;
+    const { kind, bucket, key } = mutation;
+    if (kind !== 'put' && kind !== 'delete') throw new InvalidArgument('kind', "must be 'put' or 'delete'");
+    const problem = optionsProblem(mutation, kind === 'put' ? shapes.putItem : shapes.deleteItem);
+    if (problem !== undefined) throw problem;
     const options = { ...mutation, ...withDefaults(batch, mutation) };
     return mutation.kind === 'put'
       ? { $case: 'put', value: this.put(bucket, key, mutation.value, options, requestId) }
       : { $case: 'delete', value: this.delete(bucket, key, options, requestId) };
   }
 
-  wireReadOptions(options: ReadOptions): WireReadOptions {
-    return wireReadOptions(withDefaults(this.#read, options));
+  wireReadOptions(bucket: string, options: ReadOptions): WireReadOptions {
+    return wireReadOptions(withDefaults(this.#readDefaults(bucket), options));
   }
 
   /**
    * Builds the read options of a scan. Of the client's read defaults, only the consistency level applies, because the others are
    * meant for single keys.
    */
-  scanOptions(options: ReadOptions): WireReadOptions {
-    const { consistency, replicas } = withDefaults(this.#read, options);
+  scanOptions(bucket: string, options: ReadOptions): WireReadOptions {
+    const { consistency, replicas } = withDefaults(this.#readDefaults(bucket), options);
     return wireReadOptions({ ...options, consistency, replicas, minContext: undefined, fallback: undefined });
   }
 
-  #wireWriteOptions(options: WriteOptions, requestId: Uint8Array): WireWriteOptions {
-    return wireWriteOptions(withDefaults(this.#write, options), requestId);
+  #readDefaults(bucket: string): ReadOptions {
+    const { onConflict, omitData } = this.#read;
+    return this.linearizable.has(bucket) ? { onConflict, omitData } : this.#read;
+  }
+
+  #wireWriteOptions(bucket: string, options: WriteOptions, requestId: Uint8Array): WireWriteOptions {
+    return wireWriteOptions(
+      withDefaults(this.linearizable.has(bucket) ? {} : this.#write, options),
+      requestId,
+    );
   }
 }
 

@@ -20,6 +20,7 @@ import {
 import type { CallOptions } from './options.ts';
 import { reconnecting } from './reconnect.ts';
 import type { Requests } from './requests.ts';
+import type { StreamStubs } from './stream-connections.ts';
 import { startTimer } from './waiting.ts';
 
 export interface StreamCalls {
@@ -45,7 +46,7 @@ export interface StreamOptions extends Pick<CallOptions, 'signal'> {
 export async function* resumedStream<Message>(
   { endpoints, attempts }: StreamCalls,
   options: StreamOptions,
-  open: (endpoint: Endpoint, call: StubCall) => AsyncIterable<Message>,
+  open: (stubs: StreamStubs, call: StubCall) => AsyncIterable<Message>,
 ): AsyncGenerator<Message, never, undefined> {
   const { timeoutMs = attempts.defaults.timeoutMs } = options;
   const left = new AbortController();
@@ -56,18 +57,28 @@ export async function* resumedStream<Message>(
   ]);
   let last: Endpoint | undefined;
   let hasDelivered = false;
+  /** The endpoints that were tried since the last message. */
+  let tried = new Set<Endpoint>();
 
   async function* callOnce(connectMs: number): AsyncGenerator<Message, Failure, undefined> {
     hasDelivered = false;
-    const endpoint = await connected(endpoints, signal, connectMs, last);
+    const first = await connected(endpoints, signal, connectMs, last);
+    if (typeof first === 'object' && first.streams.count > 0) {
+      // Wait for the other endpoints. Otherwise, a burst of watches would all go to the node that connected first.
+      for (const other of endpoints.configured) await endpoints.connectedSoon(other, signal);
+    }
     if (signal.aborted) return stopped(endpoints, signal, notSent);
-    if (endpoint === 'given-up') return timedOut(timeoutMs, notSent);
-    if (endpoint === 'unreachable') return noConnection(await endpoints.problems());
+    if (first === 'given-up') return timedOut(timeoutMs, notSent);
+    if (first === 'unreachable') return noConnection(await endpoints.problems());
+    const endpoint = endpoints.leastLoaded(first, tried);
     last = endpoint;
+    tried.add(endpoint);
     let call: StubCall | undefined;
     try {
-      call = attempts.call(signal);
-      for await (const message of open(endpoint, call)) {
+      const started = attempts.call(signal);
+      call = started;
+      for await (const message of endpoint.streams.open(signal, (stubs) => open(stubs, started))) {
+        if (!hasDelivered) tried = new Set([endpoint]);
         hasDelivered = true;
         yield message;
       }
@@ -81,8 +92,12 @@ export async function* resumedStream<Message>(
 
   const stream = {
     open: callOnce,
-    retryAfterMs: (failure: Failure) =>
-      isRetryable(failure) || isExpiredStream(failure, hasDelivered) ? retryAfterMs(failure) : undefined,
+    retryAfterMs: (failure: Failure): number | undefined => {
+      if (!isRetryable(failure) && !isExpiredStream(failure, hasDelivered)) return undefined;
+      // The delay that a full node requests doesn't apply to other nodes.
+      const canMove = endpoints.configured.some((other) => other.isConnected && !tried.has(other));
+      return canMove && !hasDelivered ? 0 : retryAfterMs(failure);
+    },
   };
   try {
     const { failure, failures } = yield* reconnecting(stream, timeoutMs, signal);

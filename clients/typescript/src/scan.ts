@@ -1,3 +1,4 @@
+import { checkOptions, shapes } from './check-options.ts';
 import { InvalidArgument } from './error.ts';
 import { prepared } from './failure.ts';
 import {
@@ -68,7 +69,7 @@ export class FoundValue extends FoundKey {
  */
 export class Scan<Row> implements AsyncIterable<Row> {
   readonly #calls: StreamCalls;
-  readonly #options: StreamOptions;
+  readonly #options: CountOptions;
   readonly #rowOf: (row: ScanRow) => Row;
   #request: ScanRequest;
   #isDone = false;
@@ -76,12 +77,7 @@ export class Scan<Row> implements AsyncIterable<Row> {
   #progress: ScanProgress = { fraction: 0, rows: 0, bytes: 0 };
 
   /** Use `Client.scan`. */
-  constructor(
-    calls: StreamCalls,
-    options: StreamOptions,
-    request: ScanRequest,
-    rowOf: (row: ScanRow) => Row,
-  ) {
+  constructor(calls: StreamCalls, options: CountOptions, request: ScanRequest, rowOf: (row: ScanRow) => Row) {
     this.#calls = calls;
     this.#options = options;
     this.#request = request;
@@ -106,6 +102,20 @@ export class Scan<Row> implements AsyncIterable<Row> {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Row, void, undefined> {
+    const { requests } = this.#calls;
+    const bucket = this.#request.range?.bucket ?? '';
+    try {
+      yield* this.#rows();
+    } catch (error) {
+      // A linearizable bucket rejects the client's default level before it sends any rows.
+      if (!requests.linearizable.mayExplain(error) || !(await requests.linearizable.lookUp(bucket)))
+        throw error;
+      this.#request = { ...this.#request, options: requests.scanOptions(bucket, this.#options) };
+      yield* this.#rows();
+    }
+  }
+
+  async *#rows(): AsyncGenerator<Row, void, undefined> {
     if (this.#isDone || this.#isAtLimit) return;
     const messages = resumedStream(this.#calls, this.#options, ({ keyValue }, call) =>
       keyValue.scan(this.#request, call),
@@ -145,6 +155,7 @@ function requestOf(
   content: Content,
   options: ScanValuesOptions,
 ): ScanRequest {
+  checkOptions(options, shapes.scan, false);
   const { limit, reverse = false, resumeToken } = options;
   return prepared(false, () => {
     if (limit !== undefined && !(Number.isSafeInteger(limit) && limit > 0))
@@ -152,7 +163,7 @@ function requestOf(
     return {
       range: wireRange(bucket, options),
       content,
-      options: requests.scanOptions(options),
+      options: requests.scanOptions(bucket, options),
       resumeToken: tokenBytes(resumeToken),
       limit: limit ?? 0,
       reverse,

@@ -4,6 +4,7 @@
  */
 
 import type { AttemptDefaults } from './attempts.ts';
+import { checkOptions, shapes } from './check-options.ts';
 import type { Client } from './client.ts';
 import type { Context } from './context.ts';
 import { ConflictError } from './error.ts';
@@ -64,6 +65,7 @@ export class Session {
     options: SessionOptions,
     defaults: Pick<AttemptDefaults, 'timeoutMs' | 'attempts'>,
   ) {
+    checkOptions(options, shapes.session, false);
     this.#client = client;
     this.#defaults = defaults;
     this.#keysMax = options.keysMax ?? KEYS_MAX_DEFAULT;
@@ -117,6 +119,7 @@ export class Session {
     options: Options,
     operation: (options: Options, context: Context | undefined) => Promise<Result>,
   ): Promise<Result> {
+    if (typeof options !== 'object') checkOptions(options, shapes.call, isWrite);
     const name = prepared(isWrite, () => recordKeyOf(bucket, keyBytes(key)).toString('latin1'));
     const before = this.#tails.get(name);
     const running = (async (): Promise<Result> => {

@@ -82,8 +82,10 @@ export async function* watchTopology(
       last = endpoint;
       let call: StubCall | undefined;
       try {
-        call = attempts.call(signal);
-        for await (const { topology } of endpoint.topology.watchTopology({}, call)) {
+        const started = attempts.call(signal);
+        call = started;
+        const messages = endpoint.streams.open(signal, (stubs) => stubs.topology.watchTopology({}, started));
+        for await (const { topology } of messages) {
           failures = 0;
           hasDelivered = true;
           yield topologyOf(topology);

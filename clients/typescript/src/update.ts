@@ -68,11 +68,17 @@ export interface KeyOperations {
   delete(options: DeleteOptions): Promise<WriteResult>;
 }
 
+export interface UpdateSettings extends UpdateOptions {
+  readonly timeoutMs: number;
+  /** Applies `keepExpiry` if the key exists and the options set no other expiration time. */
+  readonly keepsExpiryByDefault?: boolean;
+}
+
 /** Updates one key. Throws ConflictError if its siblings can't be resolved, or if it loses every race until the timeout. */
 export async function updateKey(
   key: KeyOperations,
   change: UpdateFunction,
-  options: UpdateOptions & { readonly timeoutMs: number },
+  options: UpdateSettings,
 ): Promise<UpdateResult> {
   return new Update(key, options).run(change);
 }
@@ -92,14 +98,14 @@ const neverAborted = new AbortController().signal;
 
 class Update {
   readonly #key: KeyOperations;
-  readonly #options: UpdateOptions;
+  readonly #options: UpdateSettings;
   readonly #deadlineMs: number;
   readonly #attemptsMax: number;
   #attempts = 0;
   #races = 0;
   #roundBeganMs = 0;
 
-  constructor(key: KeyOperations, options: UpdateOptions & { readonly timeoutMs: number }) {
+  constructor(key: KeyOperations, options: UpdateSettings) {
     this.#key = key;
     this.#options = options;
     this.#deadlineMs = performance.now() + options.timeoutMs;
@@ -118,7 +124,7 @@ class Update {
       this.#attempts += 1;
       let written: WriteResult;
       try {
-        written = await this.#write(value, found.context, this.#options);
+        written = await this.#write(value, found.context, this.#expiry(found));
       } catch (error) {
         if (!isLostRace(error)) throw error;
         if (this.#attempts >= this.#attemptsMax || !(await this.#pause())) throw this.#lost(found, error);
@@ -157,7 +163,7 @@ class Update {
       const resolution = await this.#afterWrite(versions, found.context, async () => {
         try {
           // Keep the expiration time, so that the merged value doesn't expire before any of the siblings would have.
-          return await this.#write(merged.value, found.context, { keepExpiry: true });
+          return await this.#write(merged.value, found.context, keptExpiry(found));
         } catch (error) {
           if (isLostRace(error)) return undefined;
           throw error;
@@ -224,6 +230,12 @@ class Update {
     return this.#key.get({ ...read, ...level, ...whole, minContext, ...this.#call() });
   }
 
+  #expiry(found: GetResult): Expiry {
+    const { ttlMs, expireTime, keepExpiry, keepsExpiryByDefault = false } = this.#options;
+    if (ttlMs !== undefined || expireTime !== undefined) return this.#options;
+    return (keepExpiry ?? (keepsExpiryByDefault && found.state !== 'absent')) ? keptExpiry(found) : {};
+  }
+
   #write(value: Value | undefined, context: Context, expiry: Expiry): Promise<WriteResult> {
     const options = { ...this.#options.write, context, ...this.#call() };
     if (value === undefined) return this.#key.delete(options);
@@ -246,6 +258,20 @@ class Update {
     const { signal, attempts } = this.#options;
     return { signal, attempts, timeoutMs: Math.max(1, Math.ceil(this.#deadlineMs - performance.now())) };
   }
+}
+
+/**
+ * Returns the expiration time that was read. The server's `keepExpiry` isn't enough, because it stores a value that never expires if
+ * the old value has expired or a concurrent write has replaced it. In a linearizable bucket, such a write fails instead.
+ */
+function keptExpiry(found: GetResult): Expiry {
+  const times = versionsOf(found)
+    .filter(({ kind }) => kind === 'value')
+    .map(({ expireTime }) => expireTime?.getTime() ?? Number.POSITIVE_INFINITY);
+  const latest = Math.max(...times);
+  return found.revision === undefined && Number.isFinite(latest)
+    ? { expireTime: new Date(latest) }
+    : { keepExpiry: true };
 }
 
 function isLostRace(error: unknown): boolean {

@@ -26,7 +26,9 @@ export class Value {
 
   /** Creates a value that holds `content` as JSON, with the content type `application/json`. */
   static json(content: unknown, metadata?: Readonly<Record<string, string>>): Value {
-    return new Value(JSON.stringify(content), { contentType: 'application/json', metadata });
+    const text: string | undefined = JSON.stringify(content);
+    if (text === undefined) throw new TypeError(`JSON cannot represent a value of type ${typeof content}`);
+    return new Value(text, { contentType: 'application/json', metadata });
   }
 
   /** Wraps bytes or a string in a Value. Returns a Value unchanged. */

@@ -1,3 +1,4 @@
+import { checkOptions, shapes } from './check-options.ts';
 import { InvalidArgument } from './error.ts';
 import { prepared } from './failure.ts';
 import {
@@ -69,6 +70,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
 
   /** Use `Client.watch`. */
   constructor(calls: StreamCalls, bucket: string, options: WatchOptions) {
+    checkOptions(options, shapes.watch, false);
     this.#calls = calls;
     this.#options = options;
     const { resumeToken, includeCurrent = false, omitData = false } = options;

@@ -1,6 +1,7 @@
 /** Executes the conformance runner's requests with the client. */
 
 import { readFileSync } from 'node:fs';
+import { InvalidArgument } from '../src/error.ts';
 import {
   type BatchResult,
   Client,
@@ -34,7 +35,8 @@ import {
 } from './json.ts';
 import { compareAndDelete, compareAndSet, Locks } from './linearizable.ts';
 import { merge } from './merge.ts';
-import { changeOf, resolverOf } from './updates.ts';
+import { ensureBucket, holdWatches, typed } from './typed.ts';
+import { changeOf, paused, resolverOf } from './updates.ts';
 
 /** The TLS settings of a secured test cluster. */
 const tls = tlsOf(process.env['KINDRED_CA'], process.env['KINDRED_CERT'], process.env['KINDRED_KEY']);
@@ -90,6 +92,9 @@ export class Testee {
     scan: (request) => this.#iterations.scan(this.#client(request), request),
     watch: (request) => this.#iterations.watch(this.#client(request), request),
     take: (request) => this.#iterations.take(request),
+    holdWatches: (request) => holdWatches(this.#client(request), request),
+    typed: (request, signal) => typed(this.#client(request), request, signal),
+    ensureBucket: (request, signal) => ensureBucket(this.#client(request), request, signal),
     leave: (request) => this.#iterations.leave(request),
     count: (request, signal) => count(this.#client(request), request, signal),
   };
@@ -117,9 +122,17 @@ export class Testee {
   }
 
   #connect(request: Json): Json {
-    const { client, endpoints, timeoutMs, attempts, directRouting } = request;
+    const { client, url, endpoints, timeoutMs, attempts, directRouting } = request;
     this.#clients.get(client)?.close();
-    this.#clients.set(client, new Client(endpoints, { timeoutMs, attempts, directRouting, tls }));
+    const defaults = { read: readOptions(request['read']), write: writeOptions(request['write']) };
+    try {
+      this.#clients.set(
+        client,
+        new Client(url ?? endpoints, { timeoutMs, attempts, directRouting, tls, ...defaults }),
+      );
+    } catch (error) {
+      throw error instanceof TypeError ? new InvalidArgument('url', error.message).toError(false) : error;
+    }
     return {};
   }
 
@@ -158,8 +171,9 @@ export class Testee {
   }
 
   async #update(request: Json, signal: AbortSignal): Promise<Json> {
-    const { bucket, key, fn, resolver, read, write } = request;
-    const updated = await this.#store(request).update(bucket, bytes(key), changeOf(fn), {
+    const { bucket, key, fn, resolver, read, write, keepExpiry, pauseMs } = request;
+    const updated = await this.#store(request).update(bucket, bytes(key), paused(changeOf(fn), pauseMs), {
+      keepExpiry,
       ...(read !== undefined && { read: readOptions(read) }),
       write: writeOptions(write),
       resolver: resolverOf(resolver),

@@ -1,5 +1,6 @@
 /** The update functions and resolvers that the conformance protocol defines. */
 
+import { setTimeout } from 'node:timers/promises';
 import { jsonSetUnion, lastWriter, type Resolver, type UpdateFunction, Value } from '../src/index.ts';
 import { type Json, UnknownRequest } from './json.ts';
 
@@ -12,6 +13,15 @@ export function changeOf(fn: Json): UpdateFunction {
   }
   if (keep === true) return () => undefined;
   throw new UnknownRequest(`no function ${JSON.stringify(fn)}`);
+}
+
+/** Delays the first call of `change`. */
+export function paused(change: UpdateFunction, pauseMs: number | undefined): UpdateFunction {
+  let calls = 0;
+  return async (current) => {
+    if (pauseMs !== undefined && calls++ === 0) await setTimeout(Number(pauseMs));
+    return change(current);
+  };
 }
 
 export function resolverOf(name: string | undefined): Resolver | undefined {

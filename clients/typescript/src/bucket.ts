@@ -1,0 +1,320 @@
+/** A typed view of a bucket. It decodes values and resolves siblings, so that a read returns either one value or nothing. */
+
+import { BatchError } from './batch-results.ts';
+import { checkOptions, described, shapes } from './check-options.ts';
+import type { Client } from './client.ts';
+import { type Codec, jsonCodec } from './codec.ts';
+import type { DeletePrefixOptions } from './delete-prefix.ts';
+import { ConflictError, InvalidArgument, KindredError, ownDetail } from './error.ts';
+import type { KeyState } from './found-key.ts';
+import type { CallOptions, Expiry, Key, ReadOptions, WriteOptions } from './options.ts';
+import { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
+import type { ScanOptions } from './scan.ts';
+import { deletion, type UpdateFunction, type UpdateOptions, type UpdateResult } from './update.ts';
+import { Value } from './value.ts';
+import { compareWritten } from './version.ts';
+import type { Watch, WatchOptions } from './watch.ts';
+
+/**
+ * Merges concurrent values into one. It receives at least one value, oldest first. Deletions are omitted, so a value wins over a
+ * concurrent deletion. Several clients may merge the same values, so merging a value twice must not change the result.
+ */
+export type ValueResolver<T> = (values: readonly T[]) => T;
+
+/** A resolver for typed buckets that keeps the latest value and discards the others. */
+export function lastValue<T>(values: readonly T[]): T {
+  return values.at(-1) as T;
+}
+
+/** Options for a typed bucket. */
+export interface BucketOptions<T> {
+  /** Merges siblings. Default: the client's resolver for the bucket. Without a resolver, reading siblings throws ConflictError. */
+  readonly resolver?: ValueResolver<T> | undefined;
+  /** Default: JSON. */
+  readonly codec?: Codec<T> | undefined;
+}
+
+type Level = Pick<ReadOptions, 'consistency' | 'replicas'>;
+
+export interface BucketReadOptions extends Level, CallOptions {}
+export interface BucketPutOptions extends Omit<Expiry, 'keepExpiry'>, WriteOptions, CallOptions {}
+export interface BucketDeleteOptions extends WriteOptions, CallOptions {}
+export interface BucketUpdateOptions extends Omit<UpdateOptions, 'keepExpiry' | 'resolver'> {}
+export interface BucketListOptions
+  extends Level,
+    Pick<ScanOptions, 'limit' | 'reverse' | 'signal' | 'timeoutMs'> {}
+export interface BucketWatchOptions
+  extends Pick<WatchOptions, 'includeCurrent' | 'resumeToken' | 'signal' | 'timeoutMs'> {}
+
+/** A key, decoded as UTF-8, and its value. */
+export interface BucketEntry<T> {
+  readonly key: string;
+  readonly value: T;
+}
+
+/** An event of a typed watch. `value` is undefined if the key was deleted. See `WatchEvent` for `gap` and `synced`. */
+export type BucketEvent<T> =
+  | ({ readonly kind: 'change' } & BucketEntry<T | undefined>)
+  | { readonly kind: 'gap' }
+  | { readonly kind: 'synced' };
+
+/** A stream of typed changes, to be consumed with `for await`. */
+export interface BucketWatch<T> extends AsyncIterable<BucketEvent<T>> {
+  /** A token that resumes the watch where your loop left off. */
+  readonly resumeToken: string;
+}
+
+/** A new value, {@link deletion}, or `undefined` to leave the key unchanged. */
+export type BucketChange<T> = T | typeof deletion | undefined;
+
+/** The operations that a typed bucket needs in addition to the client's public methods. */
+export interface BucketCalls {
+  readonly client: Pick<Client, 'get' | 'put' | 'delete' | 'batchGet' | 'scanValues' | 'watch'>;
+  /** The client's resolver for the bucket. */
+  readonly resolver: Resolver | undefined;
+  /** Updates a key. Unless `options` sets an expiration time, an existing key keeps the one that it has. */
+  update(key: Key, change: UpdateFunction, options: UpdateOptions): Promise<UpdateResult>;
+  deletePrefix(prefix: Key, options: DeletePrefixOptions): Promise<number>;
+}
+
+/** Overrides the client's read defaults, which could hide siblings or omit the data. */
+const whole = { onConflict: 'RETURN_ALL', omitData: false } as const;
+const BATCH_KEYS_MAX = 1000;
+const BATCHES_IN_FLIGHT = 2;
+
+/** A bucket, or a key group, whose values have the type `T`. Every method can throw KindredError. */
+export class Bucket<T> {
+  readonly name: string;
+  readonly #calls: BucketCalls;
+  readonly #codec: Codec<T>;
+  readonly #resolver: ValueResolver<T> | undefined;
+
+  /** Use `Client.bucket`. */
+  constructor(calls: BucketCalls, name: string, options: BucketOptions<T>) {
+    checkOptions(options, shapes.bucket, false);
+    if (([lastWriter, jsonSetUnion] as unknown[]).includes(options.resolver)) {
+      throw new InvalidArgument(
+        'resolver',
+        "must merge decoded values, as lastValue does; pass lastWriter or jsonSetUnion in the client's resolvers option instead",
+      ).toError(false);
+    }
+    this.name = name;
+    this.#calls = calls;
+    this.#codec = options.codec ?? jsonCodec();
+    this.#resolver = options.resolver;
+  }
+
+  /** Returns the value, or undefined if the key is absent. Siblings are merged for the result, but aren't written back. */
+  async get(key: Key, options: BucketReadOptions = {}): Promise<T | undefined> {
+    checkOptions(options, shapes.typedRead, false);
+    return this.#valueOf(key, await this.#calls.client.get(this.name, key, { ...options, ...whole }));
+  }
+
+  /** Reads any number of keys, and returns their values in the same order. The timeout applies to each batch of 1,000 keys. */
+  async getMany(keys: readonly Key[], options: BucketReadOptions = {}): Promise<(T | undefined)[]> {
+    checkOptions(options, shapes.typedRead, false);
+    if (!Array.isArray(keys))
+      throw new InvalidArgument('keys', `must be an array, but got ${described(keys)}`).toError(false);
+    const items = Array.from(keys, (key: Key) => ({ bucket: this.name, key }));
+    const values = items.map((): T | undefined => undefined);
+    let next = 0;
+    const readBatches = async (): Promise<void> => {
+      while (next < items.length) {
+        const first = next;
+        next += BATCH_KEYS_MAX;
+        const batch = items.slice(first, next);
+        for (const { index, answer } of await this.#calls.client.batchGet(batch, { ...options, ...whole }))
+          values[first + index] = this.#valueOf(batch[index]?.key ?? '', answer);
+      }
+    };
+    try {
+      await Promise.all(Array.from({ length: BATCHES_IN_FLIGHT }, readBatches));
+    } catch (error) {
+      // Don't start any more batches.
+      next = items.length;
+      throw error instanceof BatchError ? error.cause : error;
+    }
+    return values;
+  }
+
+  /** Overwrites the key's value and its expiration time. To change a value based on its current contents, use {@link update}. */
+  async put(key: Key, value: T, options: BucketPutOptions = {}): Promise<void> {
+    checkOptions(options, shapes.typedPut, true);
+    await this.#calls.client.put(this.name, key, this.#encode(key, value), {
+      ...options,
+      blind: 'OVERWRITE',
+    });
+  }
+
+  /** Deletes a key. Deleting an absent key isn't an error. */
+  async delete(key: Key, options: BucketDeleteOptions = {}): Promise<void> {
+    checkOptions(options, shapes.batchWrite, true);
+    await this.#calls.client.delete(this.name, key, { ...options, blind: 'OVERWRITE' });
+  }
+
+  /**
+   * Reads a key, calls `change` with its value, writes the result, and returns the new value. The key keeps its expiration time
+   * unless you pass a new one. `change` can be called again, but only if its previous result wasn't applied. In a linearizable
+   * bucket, the update is atomic. In a bucket with siblings, the resolver merges concurrent updates.
+   */
+  update(
+    key: Key,
+    change: (current: T | undefined) => T | Promise<T>,
+    options?: BucketUpdateOptions,
+  ): Promise<T>;
+  update(
+    key: Key,
+    change: (current: T | undefined) => BucketChange<T> | Promise<BucketChange<T>>,
+    options?: BucketUpdateOptions,
+  ): Promise<T | undefined>;
+  async update(
+    key: Key,
+    change: (current: T | undefined) => BucketChange<T> | Promise<BucketChange<T>>,
+    options: BucketUpdateOptions = {},
+  ): Promise<T | undefined> {
+    checkOptions(options, shapes.typedUpdate, true);
+    if (typeof change !== 'function')
+      throw new InvalidArgument('change', `must be a function, but got ${described(change)}`).toError(true);
+    let written: Value | undefined;
+    const { value } = await this.#calls.update(
+      key,
+      async (current) => {
+        const changed = await change(current && this.#decode(key, current, true));
+        written = changed === undefined || changed === deletion ? undefined : this.#encode(key, changed as T);
+        return changed === deletion ? deletion : written;
+      },
+      { ...options, resolver: this.#resolverOf(key, true) },
+    );
+    // The key may have expired or been deleted right after the write.
+    const result = value ?? written;
+    return result && this.#decode(key, result, false);
+  }
+
+  /** Yields the keys under a prefix with their values. The keys of a group arrive in byte order, and others in arbitrary order. */
+  async *list(
+    prefix: Key = '',
+    options: BucketListOptions = {},
+  ): AsyncGenerator<BucketEntry<T>, void, undefined> {
+    checkOptions(options, shapes.typedList, false);
+    for await (const { text, state } of this.#calls.client.scanValues(this.name, { ...options, prefix })) {
+      const value = this.#valueOf(text, state);
+      if (value !== undefined) yield { key: text, value };
+    }
+  }
+
+  /** Deletes the keys under a prefix, and returns how many were deleted. A key that is written during the call may remain. */
+  deletePrefix(prefix: Key, options: DeletePrefixOptions = {}): Promise<number> {
+    return this.#calls.deletePrefix(prefix, options);
+  }
+
+  /** Watches the keys under a prefix. A node serves up to 100 of these watches. */
+  watch(prefix: Key = '', options: BucketWatchOptions = {}): BucketWatch<T> {
+    checkOptions(options, shapes.typedWatch, false);
+    return this.#typed(this.#calls.client.watch(this.name, { ...options, prefix }));
+  }
+
+  /** Watches one key. A node serves up to 1,000 of these watches. */
+  watchKey(key: Key, options: BucketWatchOptions = {}): BucketWatch<T> {
+    checkOptions(options, shapes.typedWatch, false);
+    if (key === undefined) throw new InvalidArgument('key', 'is required').toError(false);
+    return this.#typed(this.#calls.client.watch(this.name, { ...options, key }));
+  }
+
+  #typed(watch: Watch): BucketWatch<T> {
+    const valueIn = (key: string, state: KeyState): T | undefined => this.#valueOf(key, state);
+    return {
+      get resumeToken(): string {
+        return watch.resumeToken;
+      },
+      async *[Symbol.asyncIterator](): AsyncGenerator<BucketEvent<T>, void, undefined> {
+        for await (const event of watch) {
+          if (event.kind !== 'change') yield event;
+          else yield { kind: 'change', key: event.text, value: valueIn(event.text, event.state) };
+        }
+      },
+    };
+  }
+
+  #valueOf(key: Key, read: KeyState): T | undefined {
+    switch (read.state) {
+      case 'absent':
+        return undefined;
+      case 'found':
+        return this.#decode(key, read.value, false);
+      case 'merged':
+        throw this.#undecodable(key, new Error('it is a CRDT, such as a counter or a set'), false);
+      case 'conflict': {
+        const { versions, context } = read;
+        const resolver = this.#resolverOf(key, false);
+        if (resolver === undefined) {
+          throw new ConflictError(
+            `${this.#named(key)} has ${versions.length} siblings; pass a resolver to client.bucket to merge them`,
+            { versions, context, outcome: 'NONE', attempts: 1 },
+          );
+        }
+        const merged = resolver(versions);
+        return merged === undefined ? undefined : this.#decode(key, Value.of(merged), false);
+      }
+    }
+  }
+
+  #resolverOf(key: Key, isWrite: boolean): Resolver | undefined {
+    const resolver = this.#resolver;
+    if (resolver === undefined) return this.#calls.resolver;
+    return (versions) => {
+      const values = versions
+        .filter((version) => version.kind === 'value')
+        .sort(compareWritten)
+        .map(({ value }) => this.#decode(key, value, isWrite));
+      if (values.length === 0) return undefined;
+      const merged = resolver(values);
+      if (merged === undefined)
+        throw new InvalidArgument('resolver', `must return a value for ${this.#named(key)}`).toError(isWrite);
+      return this.#encode(key, merged);
+    };
+  }
+
+  #encode(key: Key, value: T): Value {
+    try {
+      if (value === undefined) throw new Error('it is undefined; to remove a key, use delete');
+      return Value.of(this.#codec.encode(value));
+    } catch (cause) {
+      const problem = `cannot encode the value of ${this.#named(key)}: ${messageOf(cause)}`;
+      const error = new InvalidArgument('value', problem).toError(true);
+      throw new KindredError(error.message, error, { cause });
+    }
+  }
+
+  #decode(key: Key, stored: Value, isWrite: boolean): T {
+    try {
+      return this.#codec.decode(stored);
+    } catch (cause) {
+      throw this.#undecodable(key, cause, isWrite);
+    }
+  }
+
+  #undecodable(key: Key, cause: unknown, isWrite: boolean): KindredError {
+    return new KindredError(
+      `cannot decode the value of ${this.#named(key)}: ${messageOf(cause)}`,
+      {
+        code: 'FAILED_PRECONDITION',
+        outcome: isWrite ? 'NOT_APPLIED' : 'NONE',
+        safeToRetry: isWrite,
+        attempts: 1,
+        endpoint: undefined,
+        detail: ownDetail('TYPE_MISMATCH', {}),
+        requestId: undefined,
+      },
+      { cause },
+    );
+  }
+
+  #named(key: Key): string {
+    const text = key instanceof Uint8Array ? Buffer.from(key).toString() : key;
+    return `key ${JSON.stringify(text)} in bucket "${this.name}"`;
+  }
+}
+
+function messageOf(cause: unknown): string {
+  return cause instanceof Error ? cause.message : String(cause);
+}

@@ -1,0 +1,156 @@
+/** Deletes the keys under a prefix with the server's range deletion, and waits for it to finish. */
+
+import { backoffMs } from './backoff.ts';
+import { checkOptions, shapes } from './check-options.ts';
+import type { Endpoint } from './endpoints.ts';
+import { InvalidArgument, KindredError } from './error.ts';
+import { errorOf, failureOfItem, prepared, throwIfClosed } from './failure.ts';
+import { wireRange } from './found-key.ts';
+import {
+  type LongRunning,
+  StartDeleteRequest,
+  LongRunning_State as State,
+} from './gen/kindred/v1/operation.ts';
+import { ItemStatus } from './gen/kindred/v1/types.ts';
+import { type Key, keyBytes } from './options.ts';
+import { MalformedResponse } from './results.ts';
+import type { StreamCalls } from './resumed-stream.ts';
+import { RetryBudget } from './retry-budget.ts';
+import { pause } from './waiting.ts';
+
+/** Options for deleting the keys under a prefix. */
+export interface DeletePrefixOptions {
+  /** Allows an empty prefix, which deletes every key. Default: false. */
+  readonly all?: boolean | undefined;
+  /** Stops waiting. The node continues the deletion. */
+  readonly signal?: AbortSignal | undefined;
+  /** How many milliseconds to wait for the deletion. Default: 24 hours. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const TIMEOUT_MS_DEFAULT = 24 * 60 * 60 * 1000;
+/** A pass skips keys that change while it runs or have too few available replicas. The next pass tries those keys again. */
+const PASSES_MAX = 3;
+
+/** Returns the number of deleted keys. Throws KindredError. */
+export async function deletePrefix(
+  calls: StreamCalls,
+  bucket: string,
+  prefix: Key,
+  options: DeletePrefixOptions,
+): Promise<number> {
+  checkOptions(options, shapes.deletePrefix, true);
+  const request = prepared(true, () => {
+    const wholeBucket = keyBytes(prefix, 'prefix').length === 0;
+    if (wholeBucket && options.all !== true)
+      throw new InvalidArgument('prefix', 'must not be empty; to delete every key, pass { all: true }');
+    return StartDeleteRequest.create({ range: wireRange(bucket, { prefix }), wholeBucket });
+  });
+  throwIfClosed(calls.endpoints, undefined);
+  const defaults = { ...calls.attempts.defaults, timeoutMs: TIMEOUT_MS_DEFAULT };
+  using budget = prepared(true, () => new RetryBudget(options, defaults));
+  const deletion = new Deletion(calls, budget, options.signal);
+  return await deletion.run(request);
+}
+
+interface Started {
+  readonly endpoint: Endpoint;
+  readonly operation: LongRunning;
+}
+
+class Deletion {
+  readonly #calls: StreamCalls;
+  readonly #budget: RetryBudget;
+  readonly #signal: AbortSignal | undefined;
+  #hasStarted = false;
+
+  constructor(calls: StreamCalls, budget: RetryBudget, signal: AbortSignal | undefined) {
+    this.#calls = calls;
+    this.#budget = budget;
+    this.#signal = signal;
+  }
+
+  async run(request: StartDeleteRequest): Promise<number> {
+    let deleted = 0;
+    try {
+      for (let pass = 1; ; pass++) {
+        const started = await this.#start(request);
+        this.#hasStarted = true;
+        const { state, counters, error } = await this.#finished(started);
+        const { keys_deleted: count = 0, keys_left: left = 0 } = counters;
+        deleted += count;
+        const isDone = state === State.STATE_DONE;
+        if (isDone && left === 0) return deleted;
+        if (isDone && pass < PASSES_MAX) continue;
+        const message = isDone
+          ? `${left} keys kept changing or had too few available replicas`
+          : 'it was canceled on the node';
+        const status = error ?? ItemStatus.create({ code: ABORTED, message });
+        const history = { isWrite: true, requestId: undefined, attempts: pass, isUncertain: true };
+        throw errorOf(failureOfItem(status, started.endpoint.address), history);
+      }
+    } catch (error) {
+      if (!this.#hasStarted || !(error instanceof KindredError)) throw error;
+      throw new KindredError(
+        `the deletion started, but some keys may remain: ${error.message}`,
+        { ...error, outcome: 'UNKNOWN' },
+        { cause: error.cause },
+      );
+    }
+  }
+
+  /** Retries only if the deletion definitely didn't start. An unnoticed deletion could remove keys after this one has returned. */
+  async #start(request: StartDeleteRequest): Promise<Started> {
+    for (let round = 1, failures = 0; ; round++) {
+      try {
+        return await this.#calls.attempts.run(
+          {
+            isWrite: true,
+            send: async (endpoint, call) => ({
+              endpoint,
+              operation: operationOf(await endpoint.operation.startDelete(request, call)),
+            }),
+          },
+          { signal: this.#signal, attempts: 1 },
+        );
+      } catch (error) {
+        if (!(error instanceof KindredError) || error.outcome !== 'NOT_APPLIED') throw error;
+        // A node runs one deletion at a time, so wait for the current one.
+        const isBusy = error.reason === 'OPERATION_RUNNING';
+        const isTransient = error.code === 'UNAVAILABLE' || error.reason === 'NODE_OVERLOADED';
+        if (!isBusy && !(isTransient && ++failures < this.#budget.attempts)) throw error;
+      }
+      await this.#pause(backoffMs(round, Math.random()));
+    }
+  }
+
+  async #finished({ endpoint, operation: first }: Started): Promise<LongRunning> {
+    let operation = first;
+    for (let polls = 1; operation.state === State.STATE_RUNNING; polls++) {
+      await this.#pause(Math.min(5 * polls, 500));
+      // Only the node that runs an operation knows its state.
+      operation = await this.#calls.attempts.run(
+        {
+          isWrite: false,
+          send: async (_, call) => operationOf(await endpoint.operation.getOperation({ id: first.id }, call)),
+        },
+        { signal: this.#signal },
+      );
+    }
+    return operation;
+  }
+
+  async #pause(milliseconds: number): Promise<void> {
+    await pause(milliseconds, this.#budget.signal);
+    if (!this.#budget.signal.aborted) return;
+    const failure = this.#budget.failure({ isSent: this.#hasStarted, endpoint: undefined });
+    throw errorOf(failure, { isWrite: true, requestId: undefined, attempts: 1, isUncertain: false });
+  }
+}
+
+const ABORTED = 10;
+
+function operationOf({ operation }: { readonly operation?: LongRunning | undefined }): LongRunning {
+  if (operation === undefined) throw new MalformedResponse('the response has no operation');
+  return operation;
+}
