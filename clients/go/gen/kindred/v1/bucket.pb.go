@@ -32,10 +32,10 @@ const (
 	ConflictPolicy_CONFLICT_POLICY_UNSPECIFIED ConflictPolicy = 0
 	// Keeps all concurrent versions as siblings until a client resolves them.
 	ConflictPolicy_CONFLICT_POLICY_SIBLINGS ConflictPolicy = 1
-	// Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+	// Keeps only the version with the latest `Version.written_at` and discards the other concurrent writes. All nodes
 	// break ties in the same way.
 	ConflictPolicy_CONFLICT_POLICY_LAST_WRITE_WINS ConflictPolicy = 2
-	// Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+	// Prevents conflicts: every operation on a key takes effect at a single instant, and writes can be conditional.
 	// Operations require a majority of the key's replicas.
 	ConflictPolicy_CONFLICT_POLICY_LINEARIZABLE ConflictPolicy = 4
 )
@@ -88,25 +88,26 @@ type Bucket struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
+	// The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+	// fewer than 3.
 	Replication uint32 `protobuf:"varint,2,opt,name=replication,proto3" json:"replication,omitempty"`
 	// The consistency level of reads that don't specify one. Default: `QUORUM`.
 	DefaultRead ConsistencyLevel `protobuf:"varint,4,opt,name=default_read,json=defaultRead,proto3,enum=kindred.v1.ConsistencyLevel" json:"default_read,omitempty"`
 	// The consistency level of writes that don't specify one. Default: `QUORUM`.
 	DefaultWrite ConsistencyLevel `protobuf:"varint,5,opt,name=default_write,json=defaultWrite,proto3,enum=kindred.v1.ConsistencyLevel" json:"default_write,omitempty"`
-	// Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+	// Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
 	// `HANDOFF_STRICT`.
 	DefaultHandoff Handoff `protobuf:"varint,6,opt,name=default_handoff,json=defaultHandoff,proto3,enum=kindred.v1.Handoff" json:"default_handoff,omitempty"`
-	// The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+	// The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
 	DefaultDurability Durability `protobuf:"varint,7,opt,name=default_durability,json=defaultDurability,proto3,enum=kindred.v1.Durability" json:"default_durability,omitempty"`
 	// How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`.
 	ConflictPolicy ConflictPolicy `protobuf:"varint,8,opt,name=conflict_policy,json=conflictPolicy,proto3,enum=kindred.v1.ConflictPolicy" json:"conflict_policy,omitempty"`
 	// How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`.
 	DefaultBlindWrite BlindWrite `protobuf:"varint,11,opt,name=default_blind_write,json=defaultBlindWrite,proto3,enum=kindred.v1.BlindWrite" json:"default_blind_write,omitempty"`
-	// The number of siblings of one key at which the node starts to warn. Default: 25.
+	// The sibling count at which the node starts logging warnings about a key. Default: 25.
 	WarnSiblings uint32 `protobuf:"varint,12,opt,name=warn_siblings,json=warnSiblings,proto3" json:"warn_siblings,omitempty"`
-	// The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-	// limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+	// The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+	// The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
 	MaxSiblings uint32 `protobuf:"varint,13,opt,name=max_siblings,json=maxSiblings,proto3" json:"max_siblings,omitempty"`
 	// The TTL of values that are written without an expiration. Default: unset, which means that they never expire.
 	DefaultTtl *durationpb.Duration `protobuf:"bytes,14,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
@@ -233,7 +234,7 @@ func (x *Bucket) GetMaxValueBytes() uint64 {
 // A request for one bucket.
 type GetBucketRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the bucket. Default: the bucket `default`.
+	// The name of the bucket. Default: the `default` bucket.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -79,12 +79,13 @@ func (x *InspectKeyRequest) GetIncludeData() bool {
 	return false
 }
 
-// What the replicas of one key store.
+// The data that the replicas store for one key.
 type InspectKeyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One view for each replica, in preference order, including replicas that didn't respond.
 	Replicas []*ReplicaView `protobuf:"bytes,1,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	// The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+	// The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+	// and expired versions.
 	Merged []*Version `protobuf:"bytes,2,rep,name=merged,proto3" json:"merged,omitempty"`
 	// A human-readable summary of one or two sentences.
 	Explanation   string `protobuf:"bytes,3,opt,name=explanation,proto3" json:"explanation,omitempty"`
@@ -295,9 +296,11 @@ type GetNodeStatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The responding node.
 	Node *Node `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+	// The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+	// `/metrics` endpoint.
 	Gauges map[string]uint64 `protobuf:"bytes,2,rep,name=gauges,proto3" json:"gauges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+	// The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+	// problems.
 	Alarms        []string `protobuf:"bytes,3,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -405,7 +408,7 @@ type GetHotSpotsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The length of the sampling period. It is unset during the first ten seconds after the node starts.
 	Period *durationpb.Duration `protobuf:"bytes,1,opt,name=period,proto3" json:"period,omitempty"`
-	// The estimated rate of all operations on keys.
+	// The estimated total rate of key operations.
 	OperationsPerSecond float64 `protobuf:"fixed64,2,opt,name=operations_per_second,json=operationsPerSecond,proto3" json:"operations_per_second,omitempty"`
 	// The most frequently read keys, busiest first.
 	Read []*HotKey `protobuf:"bytes,3,rep,name=read,proto3" json:"read,omitempty"`
@@ -650,7 +653,8 @@ func (x *MeasureDivergenceRequest) GetSampleKeys() uint32 {
 // How much the replicas differ.
 type MeasureDivergenceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
+	// The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+	// node doesn't have enough keys.
 	Sampled uint32 `protobuf:"varint,1,opt,name=sampled,proto3" json:"sampled,omitempty"`
 	// The number of compared keys whose replicas differed.
 	Divergent uint32 `protobuf:"varint,2,opt,name=divergent,proto3" json:"divergent,omitempty"`
@@ -658,8 +662,8 @@ type MeasureDivergenceResponse struct {
 	Unknown uint32 `protobuf:"varint,3,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	// The age of the oldest write that a replica was missing. It is unset if no write was missing.
 	OldestDivergence *durationpb.Duration `protobuf:"bytes,4,opt,name=oldest_divergence,json=oldestDivergence,proto3" json:"oldest_divergence,omitempty"`
-	// The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-	// the call ran out of time before it could query those keys.
+	// The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+	// than 0, the call ran out of time before it could query the remaining keys.
 	UnansweredBy  []string `protobuf:"bytes,5,rep,name=unanswered_by,json=unansweredBy,proto3" json:"unanswered_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -31,11 +31,12 @@ type GetResponse_State int32
 const (
 	// Never sent.
 	GetResponse_STATE_UNSPECIFIED GetResponse_State = 0
-	// The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose.
+	// The response contains exactly one version. Either the key has no siblings, or `CONFLICT_MODE_PICK_LATEST`
+	// selected one of them.
 	GetResponse_STATE_FOUND GetResponse_State = 1
 	// The key has siblings. Merge them, and write the result with `context`.
 	GetResponse_STATE_CONFLICT GetResponse_State = 2
-	// The key was never written, was deleted or has expired.
+	// The key was never written, was deleted, or has expired.
 	GetResponse_STATE_ABSENT GetResponse_State = 3
 )
 
@@ -90,8 +91,9 @@ const (
 	GetWriteOutcomeResponse_OUTCOME_UNSPECIFIED GetWriteOutcomeResponse_Outcome = 0
 	// The write was applied.
 	GetWriteOutcomeResponse_OUTCOME_APPLIED GetWriteOutcomeResponse_Outcome = 1
-	// None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-	// later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
+	// None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+	// replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+	// the write was not applied.
 	GetWriteOutcomeResponse_OUTCOME_NOT_SEEN GetWriteOutcomeResponse_Outcome = 2
 )
 
@@ -148,9 +150,9 @@ const (
 	ScanRequest_CONTENT_VERSIONS ScanRequest_Content = 2
 	// Returns no rows, only the totals in `ScanResponse.progress`.
 	ScanRequest_CONTENT_COUNT ScanRequest_Content = 3
-	// Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
-	// particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
-	// bucket.
+	// Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
+	// are returned in no particular order. The scan skips from one group to the next instead of reading every key.
+	// `range` must specify only the bucket.
 	ScanRequest_CONTENT_GROUPS ScanRequest_Content = 4
 )
 
@@ -259,18 +261,18 @@ type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the key has one version, several versions or none.
 	State GetResponse_State `protobuf:"varint,1,opt,name=state,proto3,enum=kindred.v1.GetResponse_State" json:"state,omitempty"`
-	// The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-	// the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-	// appears as `deleted`.
+	// The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+	// is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+	// value. Deletions and expired values appear as `deleted`.
 	Versions []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
-	// An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-	// `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-	// this cluster.
+	// An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+	// as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+	// cluster.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
 	// Details of how the read was served.
 	Report *ReadReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
-	// The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-	// deleted in between. It is 0 if the key was never written.
+	// The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+	// even if the key is deleted and re-created. It is 0 if the key was never written.
 	Revision      *uint64 `protobuf:"varint,5,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -368,8 +370,8 @@ type PutRequest struct {
 	Expiry isPutRequest_Expiry `protobuf_oneof:"expiry"`
 	// The write options. Default: the bucket's settings.
 	Options *WriteOptions `protobuf:"bytes,9,opt,name=options,proto3" json:"options,omitempty"`
-	// Whether to return the current value when the condition is false. Default: false, which returns only the current
-	// revision and context.
+	// Whether to return the current value when the condition is false. Default: false, in which case the response
+	// contains only the current revision and context.
 	ReturnCurrent *bool `protobuf:"varint,10,opt,name=return_current,json=returnCurrent,proto3,oneof" json:"return_current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -504,9 +506,9 @@ type isPutRequest_Causality interface {
 }
 
 type PutRequest_Context struct {
-	// A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-	// covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-	// `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+	// A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+	// context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+	// call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3,oneof"`
 }
 
@@ -524,8 +526,8 @@ type isPutRequest_Expiry interface {
 }
 
 type PutRequest_Ttl struct {
-	// The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-	// than zero and at most 100 years.
+	// How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+	// greater than zero and at most 100 years.
 	Ttl *durationpb.Duration `protobuf:"bytes,6,opt,name=ttl,proto3,oneof"`
 }
 
@@ -537,8 +539,8 @@ type PutRequest_ExpireTime struct {
 
 type PutRequest_KeepExpiry struct {
 	// Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-	// time applies. The new version never expires if one of those values never expires, or if the write replaces
-	// nothing. Must be true if set.
+	// expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+	// never expires if there is no value to replace. If you set this field, it must be true.
 	KeepExpiry bool `protobuf:"varint,8,opt,name=keep_expiry,json=keepExpiry,proto3,oneof"`
 }
 
@@ -548,11 +550,11 @@ func (*PutRequest_ExpireTime) isPutRequest_Expiry() {}
 
 func (*PutRequest_KeepExpiry) isPutRequest_Expiry() {}
 
-// A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
-// Conditions are available only in linearizable buckets.
+// A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
+// atomically. Conditions are available only in linearizable buckets.
 type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The test to perform. Required.
+	// The condition to check. Required.
 	//
 	// Types that are valid to be assigned to Test:
 	//
@@ -643,25 +645,25 @@ type isCondition_Test interface {
 }
 
 type Condition_Absent struct {
-	// Requires that the key was never written, was deleted or has expired. Must be true if set.
+	// Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
 	Absent bool `protobuf:"varint,1,opt,name=absent,proto3,oneof"`
 }
 
 type Condition_Present struct {
-	// Requires that the key has a value. Must be true if set.
+	// Requires that the key has a value. If you set this field, it must be true.
 	Present bool `protobuf:"varint,2,opt,name=present,proto3,oneof"`
 }
 
 type Condition_Revision struct {
-	// Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-	// the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-	// garbage-collected, the revision of an absent key may not match even though the key was not written.
+	// Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+	// never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+	// change the revision of an absent key even without a new write.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof"`
 }
 
 type Condition_Data struct {
-	// Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-	// and then changed back. The limit is `Bucket.max_value_bytes`.
+	// Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+	// changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
 	Data []byte `protobuf:"bytes,4,opt,name=data,proto3,oneof"`
 }
 
@@ -676,29 +678,29 @@ func (*Condition_Data) isCondition_Test() {}
 // The result of a put.
 type PutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-	// was written.
+	// Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+	// not met and nothing was written.
 	Applied *bool `protobuf:"varint,1,opt,name=applied,proto3,oneof" json:"applied,omitempty"`
-	// A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-	// this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-	// applied, the context covers the current state.
+	// A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+	// this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+	// not applied, the context covers the current state.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
 	// The dot of the version that this write created.
 	Dot *Dot `protobuf:"bytes,3,opt,name=dot,proto3" json:"dot,omitempty"`
 	// The current state of the key. It is set if the write was not applied and `PutRequest.return_current` is true.
 	Current *GetResponse `protobuf:"bytes,4,opt,name=current,proto3,oneof" json:"current,omitempty"`
-	// How far the write had been replicated when the server responded.
+	// The replication status of the write at the time of the response.
 	Report *WriteReport `protobuf:"bytes,5,opt,name=report,proto3" json:"report,omitempty"`
-	// The number of versions, including deletions, that a read of the coordinating replica would have returned right
-	// after this write. Other replicas may have more.
+	// The number of versions, including deletions, that a read from the coordinating replica would have returned right
+	// after this write. Other replicas may have more versions.
 	//
-	// A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-	// that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-	// resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-	// since been replaced, or because the write is stored only as hints so far.
+	// A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+	// that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+	// `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+	// you retry a write that has since been replaced, or if the write has so far been stored only as hints.
 	VersionsHeld uint32 `protobuf:"varint,6,opt,name=versions_held,json=versionsHeld,proto3" json:"versions_held,omitempty"`
-	// The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-	// linearizable buckets. A lock uses it as its fencing token.
+	// The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+	// buckets. Locks use the revision as their fencing token.
 	Revision      *uint64 `protobuf:"varint,7,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -801,9 +803,9 @@ type DeleteRequest struct {
 	Options *WriteOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	// Whether to return the current value when the condition is false. See `PutRequest.return_current`.
 	ReturnCurrent *bool `protobuf:"varint,6,opt,name=return_current,json=returnCurrent,proto3,oneof" json:"return_current,omitempty"`
-	// In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-	// later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-	// buckets, a deletion with a context always preserves later writes. Default: false.
+	// Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+	// later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+	// context. In other buckets, a deletion with a context always preserves later writes. Default: false.
 	KeepsLater    *bool `protobuf:"varint,7,opt,name=keeps_later,json=keepsLater,proto3,oneof" json:"keeps_later,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -904,9 +906,9 @@ type isDeleteRequest_Causality interface {
 }
 
 type DeleteRequest_Context struct {
-	// A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-	// covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-	// `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+	// A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+	// context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+	// call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3,oneof"`
 }
 
@@ -926,17 +928,17 @@ type DeleteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the deletion was applied. See `PutResponse.applied`.
 	Applied *bool `protobuf:"varint,1,opt,name=applied,proto3,oneof" json:"applied,omitempty"`
-	// A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-	// creates the key again. If the deletion was not applied, the context covers the current state.
+	// A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+	// re-create the key. If the deletion was not applied, the context covers the current state.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
 	// The current state of the key. See `PutResponse.current`.
 	Current *GetResponse `protobuf:"bytes,3,opt,name=current,proto3,oneof" json:"current,omitempty"`
-	// How far the deletion had been replicated when the server responded.
+	// The replication status of the deletion at the time of the response.
 	Report *WriteReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
 	// The dot of the deletion.
 	Dot *Dot `protobuf:"bytes,5,opt,name=dot,proto3" json:"dot,omitempty"`
-	// The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-	// after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+	// The number of versions, including this deletion, that a read from the coordinating replica would have returned
+	// right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
 	// `PutResponse.versions_held`.
 	VersionsHeld uint32 `protobuf:"varint,6,opt,name=versions_held,json=versionsHeld,proto3" json:"versions_held,omitempty"`
 	// The revision of the key. See `PutResponse.revision`.
@@ -1030,7 +1032,7 @@ type TouchRequest struct {
 	// The key to touch. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// When the key expires. Required. In linearizable buckets, a touch never shortens the key's lifetime, so a delayed
-	// touch is harmless. To shorten the lifetime there, put the value again.
+	// touch is harmless. To shorten the lifetime of a linearizable key, write the value again with `Put`.
 	//
 	// Types that are valid to be assigned to Expiry:
 	//
@@ -1038,9 +1040,9 @@ type TouchRequest struct {
 	//	*TouchRequest_ExpireTime
 	//	*TouchRequest_Never
 	Expiry isTouchRequest_Expiry `protobuf_oneof:"expiry"`
-	// A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-	// If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-	// (`CONFLICT`). Default: empty, which touches the stored version.
+	// A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+	// context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+	// `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
 	Context []byte `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
 	// The write options. Default: the bucket's settings.
 	Options       *WriteOptions `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
@@ -1138,8 +1140,8 @@ type isTouchRequest_Expiry interface {
 }
 
 type TouchRequest_Ttl struct {
-	// The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-	// zero and at most 100 years.
+	// How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+	// than zero and at most 100 years.
 	Ttl *durationpb.Duration `protobuf:"bytes,2,opt,name=ttl,proto3,oneof"`
 }
 
@@ -1150,7 +1152,7 @@ type TouchRequest_ExpireTime struct {
 }
 
 type TouchRequest_Never struct {
-	// Removes the expiration time. Must be true if set.
+	// Removes the expiration time. If you set this field, it must be true.
 	Never bool `protobuf:"varint,4,opt,name=never,proto3,oneof"`
 }
 
@@ -1163,12 +1165,12 @@ func (*TouchRequest_Never) isTouchRequest_Expiry() {}
 // The result of a touch.
 type TouchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+	// Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
 	// written.
 	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
 	// A context that covers the current state of the key, at most 4 KiB.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
-	// How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+	// The replication status of the write at the time of the response. It is unset if the touch was not applied.
 	Report        *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1230,20 +1232,24 @@ type UpdateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The key to update. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-	// together.
+	// A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+	// replicated together.
 	Changes []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-	// the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-	// which covers everything that a quorum of replicas holds.
+	// A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+	// affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+	// context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
-	// The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-	// change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+	// The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+	// the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+	// default TTL.
 	Ttl *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-	// every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-	// and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-	// key's last 32 updates with the value, and keeps more in memory for ten minutes.
+	// The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+	// set `retry` on every attempt after the first.
+	//
+	// The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+	// arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+	// ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+	// memory for ten minutes.
 	Options       *WriteOptions `protobuf:"bytes,5,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1314,12 +1320,12 @@ func (x *UpdateRequest) GetOptions() *WriteOptions {
 	return nil
 }
 
-// One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
-// change two separate fields.
+// One change to a CRDT. A field is identified by its name and its type, so a `count` and an `assign` with the same path
+// affect two separate fields.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-	// each. Default: empty, which changes the key's top-level value.
+	// The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+	// bytes each. Default: empty, which refers to the key's top-level value.
 	Path []string `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
 	// The change to make. Required. Every change except `remove` creates the field if it doesn't exist.
 	//
@@ -1479,7 +1485,7 @@ type isChange_Change interface {
 }
 
 type Change_Count struct {
-	// Adds this amount to a counter. A negative amount subtracts.
+	// Adds this amount to a counter. Use a negative amount to decrement the counter.
 	Count int64 `protobuf:"zigzag64,2,opt,name=count,proto3,oneof"`
 }
 
@@ -1489,17 +1495,17 @@ type Change_CountUp struct {
 }
 
 type Change_AtLeast struct {
-	// Raises a maximum to this number if it is currently smaller.
+	// Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
 	AtLeast int64 `protobuf:"zigzag64,4,opt,name=at_least,json=atLeast,proto3,oneof"`
 }
 
 type Change_AtMost struct {
-	// Lowers a minimum to this number if it is currently larger.
+	// Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
 	AtMost int64 `protobuf:"zigzag64,5,opt,name=at_most,json=atMost,proto3,oneof"`
 }
 
 type Change_Flag struct {
-	// Enables or disables a flag. If both happen concurrently, the flag is enabled.
+	// Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
 	Flag bool `protobuf:"varint,6,opt,name=flag,proto3,oneof"`
 }
 
@@ -1514,19 +1520,19 @@ type Change_Set struct {
 }
 
 type Change_OnceSet struct {
-	// Adds or removes members of a set in which a removed member can never be added again.
+	// Adds or removes members of a two-phase set, in which a removed member can never be added again.
 	OnceSet *SetChange `protobuf:"bytes,11,opt,name=once_set,json=onceSet,proto3,oneof"`
 }
 
 type Change_Remove struct {
-	// Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-	// Must be true if set.
+	// Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+	// removal. If you set this field, it must be true.
 	Remove bool `protobuf:"varint,12,opt,name=remove,proto3,oneof"`
 }
 
 type Change_RunningTotal struct {
-	// Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-	// counted twice. It is available only in linearizable buckets.
+	// Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+	// already counted, so nothing is counted twice. This change is available only in linearizable buckets.
 	RunningTotal *RunningTotal `protobuf:"bytes,13,opt,name=running_total,json=runningTotal,proto3,oneof"`
 }
 
@@ -1551,15 +1557,16 @@ func (*Change_Remove) isChange_Change() {}
 func (*Change_RunningTotal) isChange_Change() {}
 
 // The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
-// has no effect, no matter when it arrives or through which node.
+// has no effect, no matter when it arrives or which node receives it.
 //
-// A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
-// determines its outcome: an amount that the next total leaves out is not counted.
+// A client keeps one call in flight and accumulates further increments while it waits. If a call fails, you decide
+// whether its increments count. Include them in the next call's total to count them, or leave them out to discard them.
 type RunningTotal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-	// number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-	// that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+	// The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+	// `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+	// counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+	// longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
 	WriterId []byte `protobuf:"bytes,1,opt,name=writer_id,json=writerId,proto3" json:"writer_id,omitempty"`
 	// The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
 	// and total, and set `WriteOptions.retry`.
@@ -1622,8 +1629,8 @@ func (x *RunningTotal) GetTotal() int64 {
 	return 0
 }
 
-// The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
-// ends up in the set, except in a `once_set`.
+// The members to add to and remove from a set. Each member must be 1 to 1,024 bytes long. A member that appears in both
+// lists ends up in the set, unless the set is a `once_set`.
 type SetChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The members to add.
@@ -1683,10 +1690,11 @@ type UpdateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
 	Value *MergedValue `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-	// removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+	// A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+	// removals affect only that state. To read your own update at any consistency level, pass it as
+	// `ReadOptions.min_context`.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
-	// How far the update had been replicated when the server responded.
+	// The replication status of the update at the time of the response.
 	Report *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
 	// The dot of the update.
 	Dot *Dot `protobuf:"bytes,4,opt,name=dot,proto3" json:"dot,omitempty"`
@@ -1764,8 +1772,8 @@ func (x *UpdateResponse) GetWriterId() []byte {
 // A request to read multiple keys.
 type BatchGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-	// (`TOO_LARGE`).
+	// A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+	// `INVALID_ARGUMENT` (`TOO_LARGE`).
 	Keys []*Key `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The read options for all keys. `min_context` is not allowed, because a context belongs to a single key.
 	Options       *ReadOptions `protobuf:"bytes,2,opt,name=options,proto3" json:"options,omitempty"`
@@ -1988,11 +1996,12 @@ func (*Mutation_Update) isMutation_Op() {}
 // A request to write multiple keys.
 type BatchWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-	// (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+	// A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+	// `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
 	Mutations []*Mutation `protobuf:"bytes,1,rep,name=mutations,proto3" json:"mutations,omitempty"`
-	// The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-	// derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+	// The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+	// batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+	// the batch as long as you don't change it.
 	Options       *WriteOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2049,7 +2058,7 @@ type BatchWriteResponse struct {
 	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	// The error for this item. It is unset if the item succeeded.
 	Status *ItemStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// The result, which has the same kind as the mutation. It is unset if the item failed.
+	// The result, whose type matches the mutation. It is unset if the item failed.
 	//
 	// Types that are valid to be assigned to Result:
 	//
@@ -2167,8 +2176,8 @@ func (*BatchWriteResponse_Update) isBatchWriteResponse_Result() {}
 // A group of operations sent on a pipeline.
 type PipelineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-	// differently.
+	// A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+	// necessarily get their results in one message.
 	Operations    []*Operation `protobuf:"bytes,1,rep,name=operations,proto3" json:"operations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2226,8 +2235,9 @@ type Operation struct {
 	//	*Operation_Touch
 	//	*Operation_Update
 	Op isOperation_Op `protobuf_oneof:"op"`
-	// The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-	// shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+	// The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+	// If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+	// deadline.
 	Timeout       *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2421,7 +2431,7 @@ type OperationResult struct {
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The error for this operation. It is unset if the operation succeeded.
 	Status *ItemStatus `protobuf:"bytes,2,opt,name=status,proto3" json:"status,omitempty"`
-	// The result, which has the same kind as the operation. It is unset if the operation failed.
+	// The result, whose type matches the operation. It is unset if the operation failed.
 	//
 	// Types that are valid to be assigned to Result:
 	//
@@ -2573,11 +2583,12 @@ func (*OperationResult_Update) isOperationResult_Result() {}
 // A request for the outcome of one write.
 type GetWriteOutcomeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The key of the write. Required.
+	// The key that the write targeted. Required.
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// The request ID of the write, exactly 16 bytes. Required.
 	RequestId []byte `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+	// How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+	// settings.
 	Options       *ReadOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2639,7 +2650,7 @@ type GetWriteOutcomeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the write was found.
 	Outcome GetWriteOutcomeResponse_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=kindred.v1.GetWriteOutcomeResponse_Outcome" json:"outcome,omitempty"`
-	// The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+	// The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
 	Dot *Dot `protobuf:"bytes,2,opt,name=dot,proto3" json:"dot,omitempty"`
 	// A context that covers the state of the queried replicas, at most 4 KiB.
 	Context       []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
@@ -2705,12 +2716,12 @@ type ScanRequest struct {
 	Range *KeyRange `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
 	// What to return for each key. Default: `CONTENT_KEYS`.
 	Content ScanRequest_Content `protobuf:"varint,2,opt,name=content,proto3,enum=kindred.v1.ScanRequest_Content" json:"content,omitempty"`
-	// The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+	// The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
 	// `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
 	Options *ReadOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
-	// The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-	// range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-	// which starts at the beginning.
+	// The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+	// content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+	// starts the scan from the beginning.
 	ResumeToken []byte `protobuf:"bytes,4,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// The maximum number of rows to return. Default: 0, which means no limit.
 	Limit uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -2793,17 +2804,18 @@ func (x *ScanRequest) GetReverse() bool {
 	return false
 }
 
-// One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
-// earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
-// token.
+// One page of a scan. The stream ends after a message that has `done` set, or after `ScanRequest.limit` rows. If the
+// stream ends earlier, with or without an error, the rows that you received are still valid, and you can continue from
+// the last resume token.
 type ScanResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+	// The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+	// report.
 	Rows []*ScanRow `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
-	// A token that continues the scan after the last row of this message. It is always set and stays valid for the
-	// lifetime of the cluster.
+	// A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+	// of the cluster.
 	ResumeToken []byte `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+	// The progress of the whole scan, including the work that was done before it was resumed.
 	Progress *ScanProgress `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
 	// Whether the scan has reached the end of the range.
 	Done          bool `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
@@ -2929,9 +2941,10 @@ type ScanProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fraction of the bucket that has been scanned, from 0 to 1.
 	Fraction float64 `protobuf:"fixed64,1,opt,name=fraction,proto3" json:"fraction,omitempty"`
-	// The number of keys found. It is also set with `CONTENT_COUNT`.
+	// The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
 	Rows uint64 `protobuf:"varint,2,opt,name=rows,proto3" json:"rows,omitempty"`
-	// The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
+	// The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+	// values.
 	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

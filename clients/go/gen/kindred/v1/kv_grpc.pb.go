@@ -39,9 +39,9 @@ const (
 //
 // Reads and writes keys. Any node can serve any request, so a client needs only one address.
 //
-// A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-// exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-// client.
+// A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+// limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+// details reach the client.
 type KeyValueServiceClient interface {
 	// Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
@@ -55,19 +55,19 @@ type KeyValueServiceClient interface {
 	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
 	// automatically instead of creating siblings.
 	Update(ctx context.Context, in *UpdateRequest, opts ...grpc.CallOption) (*UpdateResponse, error)
-	// Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-	// order in which they complete. Use `index` to match results to keys.
+	// Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+	// as that read completes. Use `index` to match results to keys.
 	BatchGet(ctx context.Context, in *BatchGetRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BatchGetResponse], error)
 	// Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-	// one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+	// one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
 	BatchWrite(ctx context.Context, in *BatchWriteRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[BatchWriteResponse], error)
 	// Runs many operations over one stream, which gives the highest throughput. The server processes operations that
 	// arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
 	// match results to operations.
 	Pipeline(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PipelineRequest, PipelineResponse], error)
-	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-	// keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-	// snapshot: each key that is written during the scan may or may not be included.
+	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+	// key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+	// a key that is written during the scan may or may not be included.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
@@ -217,9 +217,9 @@ func (c *keyValueServiceClient) GetWriteOutcome(ctx context.Context, in *GetWrit
 //
 // Reads and writes keys. Any node can serve any request, so a client needs only one address.
 //
-// A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-// exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-// client.
+// A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+// limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+// details reach the client.
 type KeyValueServiceServer interface {
 	// Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
@@ -233,19 +233,19 @@ type KeyValueServiceServer interface {
 	// Updates a CRDT, such as a counter or a set. You don't need to read the key first, and concurrent updates merge
 	// automatically instead of creating siblings.
 	Update(context.Context, *UpdateRequest) (*UpdateResponse, error)
-	// Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-	// order in which they complete. Use `index` to match results to keys.
+	// Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+	// as that read completes. Use `index` to match results to keys.
 	BatchGet(*BatchGetRequest, grpc.ServerStreamingServer[BatchGetResponse]) error
 	// Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-	// one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+	// one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
 	BatchWrite(*BatchWriteRequest, grpc.ServerStreamingServer[BatchWriteResponse]) error
 	// Runs many operations over one stream, which gives the highest throughput. The server processes operations that
 	// arrive together as a batch, and a client can have thousands in flight. Results arrive in any order. Use `id` to
 	// match results to operations.
 	Pipeline(grpc.BidiStreamingServer[PipelineRequest, PipelineResponse]) error
-	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-	// keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-	// snapshot: each key that is written during the scan may or may not be included.
+	// Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+	// key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+	// a key that is written during the scan may or may not be included.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)

@@ -90,7 +90,7 @@ type StartRepairRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The bucket to repair. Default: all buckets.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// Whether to only count the differences without repairing them.
+	// Whether to count the differences without repairing them.
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting.
 	BytesPerSecondMax uint64 `protobuf:"varint,3,opt,name=bytes_per_second_max,json=bytesPerSecondMax,proto3" json:"bytes_per_second_max,omitempty"`
@@ -200,15 +200,16 @@ type StartDeleteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The keys to delete. Required.
 	Range *KeyRange `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
-	// Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-	// start or end. An empty group counts as no group. Default: false.
+	// Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+	// or end. An empty group is treated as no group. Default: false.
 	WholeBucket bool `protobuf:"varint,2,opt,name=whole_bucket,json=wholeBucket,proto3" json:"whole_bucket,omitempty"`
-	// Whether to only count the keys without deleting them. Default: false.
+	// Whether to count the keys without deleting them. Default: false.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The maximum number of keys to delete per second. Default: 0, which uses the node's setting.
 	KeysPerSecondMax uint32 `protobuf:"varint,4,opt,name=keys_per_second_max,json=keysPerSecondMax,proto3" json:"keys_per_second_max,omitempty"`
 	// Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-	// `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+	// `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+	// deletes keys regardless of when they were written.
 	WrittenBefore *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=written_before,json=writtenBefore,proto3" json:"written_before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -343,11 +344,11 @@ type LongRunning struct {
 	// The work done so far, by counter name. Each name includes its unit.
 	//
 	// A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-	// `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-	// that were unavailable or not ready, and `detail` lists them.
+	// `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+	// `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
 	//
-	// A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-	// during the deletion or had too few available replicas. Start the deletion again to remove them.
+	// A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+	// changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
 	Counters map[string]uint64 `protobuf:"bytes,7,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Why the operation failed. It is unset unless the operation failed.
 	Error *ItemStatus `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
@@ -355,7 +356,7 @@ type LongRunning struct {
 	NodeId string `protobuf:"bytes,9,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// A one-sentence, human-readable description of what the operation is doing.
 	Detail string `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
-	// Whether the operation only counts keys and changes nothing.
+	// Whether the operation is a dry run, which counts keys without changing them.
 	DryRun bool `protobuf:"varint,11,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The bucket that the operation is limited to. It is empty if the operation covers all buckets.
 	Bucket        string `protobuf:"bytes,12,opt,name=bucket,proto3" json:"bucket,omitempty"`
@@ -480,7 +481,7 @@ func (x *LongRunning) GetBucket() string {
 // A request for one operation.
 type GetOperationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+	// The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -572,7 +573,7 @@ func (x *GetOperationResponse) GetOperation() *LongRunning {
 // A request for the node's operations.
 type ListOperationsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether to leave out operations that have ended.
+	// Whether to omit operations that have ended.
 	RunningOnly   bool `protobuf:"varint,1,opt,name=running_only,json=runningOnly,proto3" json:"running_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -664,8 +665,8 @@ func (x *ListOperationsResponse) GetOperations() []*LongRunning {
 // A request to cancel an operation.
 type CancelOperationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-	// has already ended has no effect.
+	// The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+	// operation that has already ended has no effect.
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -757,7 +758,7 @@ func (x *CancelOperationResponse) GetOperation() *LongRunning {
 // A request to watch an operation.
 type WatchOperationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+	// The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -33,25 +33,27 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-// until it stops.
+// Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+// operations, which is lost when the node stops.
 type OperationServiceClient interface {
 	// Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-	// whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-	// runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+	// whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+	// a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+	// (`OPERATION_RUNNING`).
 	StartRepair(ctx context.Context, in *StartRepairRequest, opts ...grpc.CallOption) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-	// survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+	// survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(ctx context.Context, in *StartDeleteRequest, opts ...grpc.CallOption) (*StartDeleteResponse, error)
 	// Returns one operation.
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
-	// Returns the operations that the node remembers, newest first.
+	// Returns the operations in the node's history, newest first.
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
 	// Cancels an operation. Work that the operation has already done is not undone.
 	CancelOperation(ctx context.Context, in *CancelOperationRequest, opts ...grpc.CallOption) (*CancelOperationResponse, error)
-	// Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-	// the operation.
+	// Streams the state of an operation. The server sends the current state immediately, and then sends an update
+	// whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+	// stream.
 	WatchOperation(ctx context.Context, in *WatchOperationRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchOperationResponse], error)
 }
 
@@ -136,25 +138,27 @@ type OperationService_WatchOperationClient = grpc.ServerStreamingClient[WatchOpe
 // All implementations must embed UnimplementedOperationServiceServer
 // for forward compatibility.
 //
-// Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-// until it stops.
+// Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+// operations, which is lost when the node stops.
 type OperationServiceServer interface {
 	// Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-	// whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-	// runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+	// whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+	// a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+	// (`OPERATION_RUNNING`).
 	StartRepair(context.Context, *StartRepairRequest) (*StartRepairResponse, error)
 	// Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-	// survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-	// `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+	// survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error)
 	// Returns one operation.
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)
-	// Returns the operations that the node remembers, newest first.
+	// Returns the operations in the node's history, newest first.
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
 	// Cancels an operation. Work that the operation has already done is not undone.
 	CancelOperation(context.Context, *CancelOperationRequest) (*CancelOperationResponse, error)
-	// Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-	// the operation.
+	// Streams the state of an operation. The server sends the current state immediately, and then sends an update
+	// whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+	// stream.
 	WatchOperation(*WatchOperationRequest, grpc.ServerStreamingServer[WatchOperationResponse]) error
 	mustEmbedUnimplementedOperationServiceServer()
 }

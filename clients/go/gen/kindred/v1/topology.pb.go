@@ -26,7 +26,7 @@ const (
 )
 
 // The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
-// are stored. It never changes which nodes are the replicas of a key.
+// are stored. The state never affects which nodes are a key's replicas.
 type NodeState int32
 
 const (
@@ -36,7 +36,7 @@ const (
 	NodeState_NODE_STATE_UP NodeState = 2
 	// The node has been silent for longer than usual. It is queried last, but still receives writes.
 	NodeState_NODE_STATE_SUSPECT NodeState = 3
-	// The node has been silent for so long that it is considered down. Its writes are stored as hints.
+	// The node has been silent for so long that it is considered down. Writes intended for it are stored as hints.
 	NodeState_NODE_STATE_FAILED NodeState = 4
 )
 
@@ -86,7 +86,7 @@ func (NodeState) EnumDescriptor() ([]byte, []int) {
 // One node in the cluster.
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the node from its configuration, which is unique in the cluster.
+	// The node's configured ID, which is unique in the cluster.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The gRPC address for clients, as `host:port`.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
@@ -97,12 +97,14 @@ type Node struct {
 	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
 	// The state of the node as the responding node sees it.
 	State NodeState `protobuf:"varint,5,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
-	// The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-	// arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-	// is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+	// The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+	// still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+	// failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+	// that it doesn't monitor directly.
 	Phi float64 `protobuf:"fixed64,6,opt,name=phi,proto3" json:"phi,omitempty"`
-	// The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-	// because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+	// The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+	// digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+	// `include_tokens`.
 	Tokens []string `protobuf:"bytes,7,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	// The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N.
 	OwnedFraction float64 `protobuf:"fixed64,8,opt,name=owned_fraction,json=ownedFraction,proto3" json:"owned_fraction,omitempty"`
@@ -111,15 +113,15 @@ type Node struct {
 	ClockSkew *durationpb.Duration `protobuf:"bytes,9,opt,name=clock_skew,json=clockSkew,proto3" json:"clock_skew,omitempty"`
 	// The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet.
 	Version string `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
-	// When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-	// between the two. It is unset if the node is not up.
+	// When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+	// contact between the two nodes. It is unset if the node is not up.
 	UpSince *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=up_since,json=upSince,proto3" json:"up_since,omitempty"`
 	// The node's share of the data relative to other nodes, from 0.1 to 10. Default: 1.
 	Weight float64 `protobuf:"fixed64,12,opt,name=weight,proto3" json:"weight,omitempty"`
 	// The gRPC address for other nodes, as `host:port`. Clients must not use it.
 	PeerAddress string `protobuf:"bytes,13,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	// The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-	// for the responding node itself.
+	// The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+	// and for any node that it has never heard from directly.
 	LastHeartbeatAgo *durationpb.Duration `protobuf:"bytes,14,opt,name=last_heartbeat_ago,json=lastHeartbeatAgo,proto3" json:"last_heartbeat_ago,omitempty"`
 	// A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
 	StateReason string `protobuf:"bytes,15,opt,name=state_reason,json=stateReason,proto3" json:"state_reason,omitempty"`
@@ -274,13 +276,13 @@ func (x *Node) GetIncarnation() uint64 {
 // The nodes of a cluster.
 type Topology struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the cluster from its configuration.
+	// The configured name of the cluster.
 	ClusterId string `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// The map version, which increases with every change to the cluster map.
 	Epoch uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-	// byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-	// one byte, and the group.
+	// The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+	// concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+	// bucket name, the byte 0x01, the group's length (one byte) and the group itself.
 	Hash string `protobuf:"bytes,3,opt,name=hash,proto3" json:"hash,omitempty"`
 	// All nodes, sorted by ID.
 	Nodes         []*Node `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -349,7 +351,7 @@ func (x *Topology) GetNodes() []*Node {
 // A request for the topology.
 type GetTopologyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
+	// Whether to populate `Node.tokens`. A node with a weight of 1 has about 160 tokens. Default: false.
 	IncludeTokens bool `protobuf:"varint,1,opt,name=include_tokens,json=includeTokens,proto3" json:"include_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -441,7 +443,7 @@ func (x *GetTopologyResponse) GetTopology() *Topology {
 // A request to watch the topology.
 type WatchTopologyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether to fill `Node.tokens`. Default: false.
+	// Whether to populate `Node.tokens`. Default: false.
 	IncludeTokens bool `protobuf:"varint,1,opt,name=include_tokens,json=includeTokens,proto3" json:"include_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -708,8 +710,8 @@ func (x *ReplicaPlace) GetState() NodeState {
 // A request for the placement table of one bucket.
 type GetPlacementRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-	// `default`.
+	// The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+	// bucket.
 	Bucket        string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -757,10 +759,11 @@ type GetPlacementResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The map version that this table is based on.
 	TopologyEpoch uint64 `protobuf:"varint,1,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
-	// The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+	// The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+	// node.
 	Hash string `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	// The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-	// partitions is 2 to this power.
+	// The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+	// 2^`partition_bits` partitions.
 	PartitionBits uint32 `protobuf:"varint,3,opt,name=partition_bits,json=partitionBits,proto3" json:"partition_bits,omitempty"`
 	// The replication factor (N), at least 1.
 	Replication uint32 `protobuf:"varint,4,opt,name=replication,proto3" json:"replication,omitempty"`
@@ -848,7 +851,7 @@ func (x *GetPlacementResponse) GetHomes() []uint32 {
 // One node in a placement table.
 type PlacementNode struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The ID of the node from its configuration.
+	// The node's configured ID.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The gRPC address for clients, as `host:port`.
 	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`

@@ -35,13 +35,14 @@ const (
 type TopologyServiceClient interface {
 	// Returns all nodes.
 	GetTopology(ctx context.Context, in *GetTopologyRequest, opts ...grpc.CallOption) (*GetTopologyResponse, error)
-	// Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-	// continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+	// Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+	// change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+	// ends with `UNAVAILABLE`.
 	WatchTopology(ctx context.Context, in *WatchTopologyRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchTopologyResponse], error)
 	// Returns the nodes that store a key. The key doesn't have to exist.
 	Locate(ctx context.Context, in *LocateRequest, opts ...grpc.CallOption) (*LocateResponse, error)
-	// Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-	// table once, and again whenever a read or write report has a different `topology_epoch`.
+	// Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+	// table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
 	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
 }
 
@@ -110,13 +111,14 @@ func (c *topologyServiceClient) GetPlacement(ctx context.Context, in *GetPlaceme
 type TopologyServiceServer interface {
 	// Returns all nodes.
 	GetTopology(context.Context, *GetTopologyRequest) (*GetTopologyResponse, error)
-	// Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-	// continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+	// Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+	// change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+	// ends with `UNAVAILABLE`.
 	WatchTopology(*WatchTopologyRequest, grpc.ServerStreamingServer[WatchTopologyResponse]) error
 	// Returns the nodes that store a key. The key doesn't have to exist.
 	Locate(context.Context, *LocateRequest) (*LocateResponse, error)
-	// Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-	// table once, and again whenever a read or write report has a different `topology_epoch`.
+	// Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+	// table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
 	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
 	mustEmbedUnimplementedTopologyServiceServer()
 }

@@ -34,14 +34,14 @@ type WatchRequest struct {
 	//	*WatchRequest_Key
 	//	*WatchRequest_Range
 	Target isWatchRequest_Target `protobuf_oneof:"target"`
-	// The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-	// target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-	// time.
+	// The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+	// from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+	// the watch at the current time.
 	ResumeToken []byte `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
-	// Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-	// initial state is sent only if the watch can't continue from the token. Default: false.
+	// Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+	// the initial state is sent only if the watch can't resume from that token. Default: false.
 	IncludeCurrent bool `protobuf:"varint,4,opt,name=include_current,json=includeCurrent,proto3" json:"include_current,omitempty"`
-	// Whether to leave out `Value.data`. Default: false.
+	// Whether to omit `Value.data`. Default: false.
 	OmitData      bool `protobuf:"varint,5,opt,name=omit_data,json=omitData,proto3" json:"omit_data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -134,7 +134,7 @@ type WatchRequest_Key struct {
 
 type WatchRequest_Range struct {
 	// Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-	// time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+	// time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
 	Range *KeyRange `protobuf:"bytes,2,opt,name=range,proto3,oneof"`
 }
 
@@ -145,24 +145,25 @@ func (*WatchRequest_Range) isWatchRequest_Target() {}
 // A group of changes, or a heartbeat.
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-	// are sent after 10 seconds without a message.
+	// The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+	// in heartbeats, which the server sends when the stream has been idle for 10 seconds.
 	Changes []*KeyChange `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
-	// Whether changes before this message may have been missed. With `include_current`, the server then resends all
-	// existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-	// wait for `synced` and then read the watched keys yourself.
+	// Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+	// resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+	// you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
 	Gap bool `protobuf:"varint,2,opt,name=gap,proto3" json:"gap,omitempty"`
-	// Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-	// it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-	// `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+	// Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+	// you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+	// that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+	// reads or is delivered by the watch.
 	Synced bool `protobuf:"varint,3,opt,name=synced,proto3" json:"synced,omitempty"`
-	// The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-	// preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-	// unset until the time is known.
+	// The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+	// start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+	// while a replica is unreachable. It is unset until the server can determine it.
 	CompleteUntil *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=complete_until,json=completeUntil,proto3" json:"complete_until,omitempty"`
-	// A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-	// the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-	// with a gap.
+	// A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+	// retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+	// too old, the resumed watch starts with a gap.
 	ResumeToken   []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -242,7 +243,7 @@ type KeyChange struct {
 	// deleted. A watch may skip intermediate states of a key that changes quickly, and may send the same state twice.
 	// Between gaps, the states of a key arrive in causal order, except for those marked `replayed`.
 	State *GetResponse `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	// Whether this state was sent because the watch switched to another replica. You may already have received this state
+	// Whether this state was sent because the watch switched to another replica. You may have already received this state
 	// or a newer one.
 	Replayed      bool `protobuf:"varint,3,opt,name=replayed,proto3" json:"replayed,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -30,9 +30,9 @@ const (
 //
 // Streams changes to keys.
 type WatchServiceClient interface {
-	// Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-	// the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-	// Resume it through another node with the last resume token.
+	// Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+	// key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+	// `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
 }
 
@@ -69,9 +69,9 @@ type WatchService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 //
 // Streams changes to keys.
 type WatchServiceServer interface {
-	// Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-	// the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-	// Resume it through another node with the last resume token.
+	// Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+	// key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+	// `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
 	mustEmbedUnimplementedWatchServiceServer()
 }
