@@ -5,6 +5,9 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
 )
 
 // Retries use exponential backoff with full jitter. The first retry usually goes to another node, so the base delay is
@@ -21,6 +24,12 @@ type operation struct {
 	key   Key
 	// requestID is the ID of a write, once one has been assigned.
 	requestID RequestID
+	// at is the only endpoint that can serve the operation, or nil if any endpoint can.
+	at *endpoint
+	// spread is true for watches, which are distributed evenly over the endpoints.
+	spread bool
+	// atMostOnce is true for a write without a request ID. It is not retried if an attempt may have been applied.
+	atMostOnce bool
 }
 
 // attempts holds the retry state of one operation.
@@ -67,6 +76,7 @@ func (a *attempts) failed(f failure, ended error) *Error {
 		a.unknown = a.unknown || e.Outcome == OutcomeUnknown
 		if a.unknown {
 			e.Outcome = OutcomeUnknown
+			e.SafeToRetry = e.SafeToRetry && !a.op.atMostOnce
 		}
 	}
 	return e
@@ -88,7 +98,7 @@ func (e *Error) interruptedBy(err error) *Error {
 
 // next reports whether to retry after a failure, and how long to wait first.
 func (a *attempts) next(f failure, ended bool, remaining time.Duration) (delay time.Duration, again bool) {
-	if a.count >= a.limit || !f.retryable(ended) {
+	if a.count >= a.limit || !f.retryable(ended) || a.op.atMostOnce && a.unknown {
 		return 0, false
 	}
 	delay = max(backoff(a.count), f.retryAfter(), a.wait)
@@ -125,7 +135,7 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 	}
 	a := &attempts{op: op, limit: c.options.attempts}
 	for {
-		a.endpoint = c.route(op.key, a.endpoint)
+		a.endpoint = c.routeOperation(op, a.endpoint)
 		a.count++
 		sent, err := once(ctx, a)
 		if err == nil {
@@ -142,6 +152,18 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 			return failed.interruptedBy(ctx.Err())
 		}
 	}
+}
+
+// invoke executes an operation that is a unary RPC of a service other than KeyValueService.
+func invoke[Response any](
+	ctx context.Context, c *Client, op operation, rpc func(context.Context, grpc.ClientConnInterface, grpc.CallOption) (Response, error),
+) (response Response, err error) {
+	err = c.attempt(ctx, op, func(ctx context.Context, a *attempts) (sent bool, err error) {
+		var to peer.Peer
+		response, err = rpc(ctx, a.endpoint.conn, grpc.Peer(&to))
+		return to.Addr != nil, err
+	})
+	return response, err
 }
 
 func remaining(ctx context.Context) time.Duration {

@@ -36,13 +36,13 @@ func (c *Client) BatchGet(ctx context.Context, keys []Key, opts ...ReadOption) i
 	for i, key := range keys {
 		all[i] = key.proto()
 	}
-	options := c.readOptions(opts)
+	options := map[bool]*kindredv1.ReadOptions{false: c.readOptions(false, opts), true: c.readOptions(true, opts)}
 	b := &batch[GetResult]{
 		client: c,
 		op:     op,
-		size:   len(keys),
-		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[GetResult], error) {
-			request := &kindredv1.BatchGetRequest{Keys: selectItems(all, pending), Options: options}
+		keys:   slices.Clone(keys),
+		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, linearizable bool, to grpc.CallOption) (receiver[GetResult], error) {
+			request := &kindredv1.BatchGetRequest{Keys: selectItems(all, pending), Options: options[linearizable]}
 			stream, err := kv.BatchGet(ctx, request, to)
 			return func() (int, *kindredv1.ItemStatus, func() GetResult, error) {
 				response, err := stream.Recv()
@@ -87,28 +87,30 @@ func NewDelete(bucket, key string, opts ...DeleteOption) Mutation {
 // A request ID in opts covers the whole batch. Each item without its own ID gets one derived from the batch's ID and
 // the item's index. [Error.RequestID] reports the derived ID.
 //
-// The call starts when iteration begins. Breaking out of the loop cancels it, and the writes that were not yet yielded
-// may or may not have been applied.
+// BatchWrite returns after every write has succeeded or failed, whether or not you iterate over the items. Only the items
+// report failures, so use [Client.WriteAll] if you prefer a single error.
 func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...WriteOption) iter.Seq[BatchItem[*WriteResult]] {
 	op := operation{name: "batch write", write: true}
-	options := c.writeOptions()
-	for _, opt := range opts {
-		opt.applyToWrite(options)
-	}
+	options := c.writeOptions(false, opts...)
 	ensureRequestID(options)
 	all := make([]*kindredv1.Mutation, len(mutations))
 	b := &batch[*WriteResult]{
 		client: c,
 		op:     op,
-		size:   len(mutations),
+		keys:   make([]Key, len(mutations)),
 		ids:    make([]RequestID, len(mutations)),
-		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[*WriteResult], error) {
+		call: func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, _ bool, to grpc.CallOption) (receiver[*WriteResult], error) {
 			stream, err := kv.BatchWrite(ctx, &kindredv1.BatchWriteRequest{Mutations: selectItems(all, pending)}, to)
 			return func() (int, *kindredv1.ItemStatus, func() *WriteResult, error) {
 				response, err := stream.Recv()
 				return int(response.GetIndex()), response.GetStatus(), func() *WriteResult { return mutationResult(response) }, err
 			}, err
 		},
+	}
+	b.dropDefaults = func(i int) {
+		own := c.writeOptions(true, opts...)
+		own.RequestId = options.RequestId
+		all[i], _ = mutations[i].proto(own, i)
 	}
 	b.markRetries = func(pending []int) {
 		for _, i := range pending {
@@ -117,13 +119,26 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 		}
 	}
 	for i, mutation := range mutations {
-		op.key = mutation.key
+		op.key, b.keys[i] = mutation.key, mutation.key
 		if err := op.invalid(mutation.value); err != nil {
 			b.invalid = fmt.Errorf("mutations[%d]: %w", i, err)
 		}
 		all[i], b.ids[i] = mutation.proto(options, i)
 	}
-	return b.items(ctx)
+	return slices.Values(slices.Collect(b.items(ctx)))
+}
+
+// WriteAll is like [Client.BatchWrite], but returns the results in the order of the mutations. If any writes fail, their
+// results are nil and the error joins their errors. The other writes are still applied.
+func (c *Client) WriteAll(ctx context.Context, mutations []Mutation, opts ...WriteOption) ([]*WriteResult, error) {
+	results, errs := make([]*WriteResult, len(mutations)), make([]error, len(mutations))
+	for item := range c.BatchWrite(ctx, mutations, opts...) {
+		results[item.Index] = item.Result
+		if item.Err != nil {
+			errs[item.Index] = fmt.Errorf("key %q: %w", mutations[item.Index].key.Key, item.Err)
+		}
+	}
+	return results, errors.Join(errs...)
 }
 
 // proto encodes the mutation and returns its request ID. It copies the batch's options into the mutation, whose own
@@ -170,15 +185,18 @@ type receiver[T any] func() (index int, status *kindredv1.ItemStatus, result fun
 type batch[T any] struct {
 	client  *Client
 	op      operation
-	size    int
+	keys    []Key
 	invalid error
 	// ids holds the request ID of each item. It is nil for reads.
 	ids []RequestID
 	// markRetries flags the given items as retries of writes that may already have been applied. It is nil for reads.
 	markRetries func(pending []int)
+	// dropDefaults removes the client's default levels from an item. It is nil for reads, whose options apply to the
+	// whole call.
+	dropDefaults func(index int)
 	// call sends the pending items and returns a receiver for the responses. Each response's index refers to the
 	// pending slice, not to the whole batch.
-	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, to grpc.CallOption) (receiver[T], error)
+	call func(ctx context.Context, kv kindredv1.KeyValueServiceClient, pending []int, linearizable bool, to grpc.CallOption) (receiver[T], error)
 }
 
 // An itemState tracks the progress of one item in a batch.
@@ -189,6 +207,8 @@ type itemState struct {
 	unknown bool
 	// failed is the retryable error from the item's last attempt. It is nil if that attempt got no response.
 	failed *Error
+	// linearizable is true if the item's bucket is linearizable and has rejected the client's default levels.
+	linearizable bool
 }
 
 // errItemsLeft is returned by an attempt in which every item got a response, but some items must be retried.
@@ -202,32 +222,49 @@ func (b *batch[T]) items(ctx context.Context) iter.Seq[BatchItem[T]] {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		// The channel has room for every item, so a slow consumer can't cause the call to time out.
-		items := make(chan BatchItem[T], b.size)
+		items := make(chan BatchItem[T], len(b.keys))
 		go func() {
 			defer close(items)
-			states := make([]itemState, b.size)
-			err := b.invalid
-			if err == nil {
-				err = b.client.attempt(ctx, b.op, func(ctx context.Context, a *attempts) (bool, error) {
-					sent, err := b.once(ctx, a, states, items)
-					if err != nil && b.op.write && failureOf(err, sent).outcome() == OutcomeUnknown {
-						for i := range states {
-							states[i].unknown = states[i].unknown || states[i].failed == nil
-						}
-					}
-					return sent, err
-				})
-			}
+			states := make([]itemState, len(b.keys))
+			b.run(ctx, states, false, items)
+			// Resend the items in linearizable buckets without the client's default levels.
 			for i, state := range states {
-				if !state.done {
-					items <- BatchItem[T]{Index: i, Err: b.unfinished(i, state, err)}
+				states[i] = itemState{done: !state.linearizable}
+				if state.linearizable && b.dropDefaults != nil {
+					b.dropDefaults(i)
 				}
+			}
+			if slices.ContainsFunc(states, itemState.pending) {
+				b.run(ctx, states, true, items)
 			}
 		}()
 		for item := range items {
 			if !yield(item) {
 				return
 			}
+		}
+	}
+}
+
+func (s itemState) pending() bool { return !s.done }
+
+// run attempts the pending items until each has a result.
+func (b *batch[T]) run(ctx context.Context, states []itemState, linearizable bool, items chan<- BatchItem[T]) {
+	err := b.invalid
+	if err == nil {
+		err = b.client.attempt(ctx, b.op, func(ctx context.Context, a *attempts) (bool, error) {
+			sent, err := b.once(ctx, a, states, linearizable, items)
+			if err != nil && b.op.write && failureOf(err, sent).outcome() == OutcomeUnknown {
+				for i := range states {
+					states[i].unknown = states[i].unknown || states[i].failed == nil
+				}
+			}
+			return sent, err
+		})
+	}
+	for i, state := range states {
+		if !state.done {
+			items <- BatchItem[T]{Index: i, Err: b.unfinished(i, state, err)}
 		}
 	}
 }
@@ -268,7 +305,7 @@ func (b *batch[T]) failed(index int, state *itemState, a *attempts, f failure) *
 }
 
 // once makes one attempt for all items that are not done.
-func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, items chan<- BatchItem[T]) (sent bool, err error) {
+func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, linearizable bool, items chan<- BatchItem[T]) (sent bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var to peer.Peer
@@ -287,7 +324,7 @@ func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, it
 		b.markRetries(unknown)
 	}
 	a.wait = 0
-	receive, err := b.call(ctx, a.endpoint.kv, pending, grpc.Peer(&to))
+	receive, err := b.call(ctx, a.endpoint.kv, pending, linearizable, grpc.Peer(&to))
 	if err != nil {
 		return to.Addr != nil, err
 	}
@@ -298,7 +335,7 @@ func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, it
 			err = status.Error(codes.Unavailable, "the stream ended before every item got a response")
 		}
 		if errors.Is(err, io.EOF) {
-			if slices.ContainsFunc(states, func(state itemState) bool { return !state.done }) {
+			if slices.ContainsFunc(states, itemState.pending) {
 				return true, errItemsLeft
 			}
 			return true, nil
@@ -327,6 +364,9 @@ func (b *batch[T]) once(ctx context.Context, a *attempts, states []itemState, it
 			continue
 		}
 		state.done = true
-		items <- BatchItem[T]{Index: index, Err: e}
+		state.linearizable = !linearizable && b.client.rejectedDefaults(ctx, b.keys[index], e)
+		if !state.linearizable {
+			items <- BatchItem[T]{Index: index, Err: e}
+		}
 	}
 }

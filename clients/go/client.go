@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,13 +38,16 @@ type Client struct {
 	endpoints *endpoints
 	routing   *routing // Nil unless WithDirectRouting is set.
 
+	linearizable linearizableBuckets
+
 	// ctx is canceled when the client is closed.
 	ctx   context.Context
 	close context.CancelFunc
 }
 
 // NewClient returns a client for the cluster at the given "host:port" endpoints. One endpoint is enough. With several,
-// the client spreads the load across them and skips any that are down.
+// the client spreads the load across them and skips any that are down. To connect with a URL or with environment
+// variables, use [Connect] or [FromEnv].
 //
 // The client connects in the background, so NewClient succeeds even if nodes are down. Call [Client.Close] when you are
 // done with the client.
@@ -58,11 +62,15 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	if len(endpoints) == 0 {
 		return nil, errors.New("kindred: at least one endpoint is required")
 	}
+	if slices.ContainsFunc(endpoints, isConnectionString) {
+		return nil, errors.New("kindred: each endpoint must be one host:port; pass a URL or a comma-separated list to Connect")
+	}
 	dialed, err := dialAll(endpoints, o.dialOptions())
 	if err != nil {
 		return nil, err
 	}
 	c := &Client{options: o, endpoints: dialed}
+	c.linearizable.lookup = make(chan struct{}, 1)
 	c.ctx, c.close = context.WithCancel(context.Background())
 	if o.directRouting {
 		c.routing = newRouting(c)
@@ -119,6 +127,19 @@ func (c *Client) route(key Key, last *endpoint) *endpoint {
 		}
 	}
 	return next
+}
+
+// routeOperation is like route, but also handles operations that are tied to one endpoint or spread over all of them.
+func (c *Client) routeOperation(op operation, last *endpoint) *endpoint {
+	if op.at != nil {
+		return op.at
+	}
+	if op.spread && last == nil {
+		if e := c.endpoints.nextForWatch(); e != nil {
+			return e
+		}
+	}
+	return c.route(op.key, last)
 }
 
 // observe records the cluster map version that a response reported.
@@ -183,7 +204,8 @@ func WithTokenSource(source func() string) Option {
 	return func(o *options) { o.token = source }
 }
 
-// WithReadOptions sets the default options for all reads.
+// WithReadOptions sets the default options for all reads. Linearizable buckets ignore the default consistency level and
+// its fallback levels.
 func WithReadOptions(opts ...ReadOption) Option {
 	return func(o *options) {
 		o.read = new(kindredv1.ReadOptions)
@@ -193,12 +215,14 @@ func WithReadOptions(opts ...ReadOption) Option {
 	}
 }
 
-// WithWriteOptions sets the default options for all writes.
+// WithWriteOptions sets the default options for all writes. Linearizable buckets ignore the default consistency level,
+// durability and handoff mode.
 func WithWriteOptions(opts ...WriteOption) Option {
 	return func(o *options) { o.write = opts }
 }
 
-// WithResolver sets how [Client.Update] resolves siblings in one bucket.
+// WithResolver sets how [Client.Update] resolves siblings in one bucket. It also applies to a [Bucket] that has no
+// resolver of its own.
 func WithResolver(bucket string, resolver Resolver) Option {
 	return func(o *options) {
 		if o.resolvers == nil {
@@ -230,7 +254,7 @@ func (o *options) validate() error {
 	case o.updateAttempts < 1:
 		return fmt.Errorf("kindred: update attempts must be at least 1, got %d", o.updateAttempts)
 	case o.token != nil && o.tls == nil:
-		return errors.New("kindred: an access token requires TLS")
+		return errors.New("kindred: an access token requires TLS: use a kindreds:// URL, KINDRED_CA or WithTLS")
 	}
 	return nil
 }

@@ -136,7 +136,8 @@ func TestClusterREADME(t *testing.T) {
 	if !strings.Contains(string(readme), "```go\n"+string(program)+"```\n") {
 		t.Error("README.md does not match examples/cart/main.go")
 	}
-	run := exec.Command("go", append([]string{"run", "./examples/cart"}, endpoints...)...)
+	run := exec.Command("go", "run", "./examples/cart")
+	run.Env = append(os.Environ(), "KINDRED_ENDPOINT=kindred://"+strings.Join(endpoints, ","))
 	run.Stderr = os.Stderr
 	output, err := run.Output()
 	if err != nil {
@@ -144,5 +145,50 @@ func TestClusterREADME(t *testing.T) {
 	}
 	if !strings.Contains(string(readme), string(output)) {
 		t.Errorf("README.md does not contain the program's output:\n%s", output)
+	}
+}
+
+// Each operation gets a new client, which hasn't learned the bucket's policy yet.
+func TestClusterDefaultLevelsSkipLinearizableBuckets(t *testing.T) {
+	ctx, key, one := t.Context(), keyOf(t), kindred.WithConsistency(kindred.One)
+	connect := func() *kindred.Client {
+		return dial(t, kindred.WithTimeout(time.Minute), kindred.WithReadOptions(one),
+			kindred.WithWriteOptions(one, kindred.WithDurability(kindred.Buffered), kindred.WithHandoff(kindred.Sloppy)))
+	}
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Error(err)
+		}
+	}
+	check(connect().Put(ctx, "locks", key, kindred.Value{}))
+	check(connect().Get(ctx, "locks", key))
+	check(connect().Touch(ctx, "locks", key, kindred.WithTTL(time.Hour)))
+	check(connect().Session().Put(ctx, "locks", key, kindred.Value{}))
+	check(connect().Pipeline().Put(ctx, "locks", key, kindred.Value{}).Result())
+	check(connect().Count(ctx, "locks/"+t.Name()))
+	check(connect().Delete(ctx, "locks", key))
+	check(connect().Counter("locks", key+"/counter").Add(ctx, 1))
+
+	// In a mixed batch, the other buckets still use the defaults.
+	want := []kindred.Consistency{kindred.Linearizable, kindred.One}
+	mutations := []kindred.Mutation{kindred.NewPut("locks", key, kindred.Value{}), kindred.NewPut("", key, kindred.Value{})}
+	for item := range connect().BatchWrite(ctx, mutations) {
+		if item.Err != nil || item.Result.Report.Achieved != want[item.Index] {
+			t.Errorf("write: %+v", item)
+		}
+	}
+	for item := range connect().BatchGet(ctx, []kindred.Key{{Bucket: "locks", Key: key}, {Key: key}}) {
+		if item.Err != nil || item.Result.ReadReport().Achieved != want[item.Index] {
+			t.Errorf("read: %+v", item)
+		}
+	}
+
+	if _, err := connect().Pipeline().Get(ctx, "locks", key, one).Result(); !errors.Is(err, kindred.ErrInvalidRequest) {
+		t.Errorf("explicit level: %v", err)
+	}
+	tooMany := dial(t, kindred.WithTimeout(time.Minute), kindred.WithReadOptions(kindred.WithReplicas(4)))
+	if _, err := tooMany.Get(ctx, "", key); !errors.Is(err, kindred.ErrInvalidRequest) {
+		t.Errorf("invalid default in another bucket: %v", err)
 	}
 }

@@ -47,6 +47,10 @@ var knownFailures = []knownFailure{
 		regexp.MustCompile("incompatible key usage"),
 		connectFailure{nodeCertificate + "was issued for another purpose, such as client authentication", true},
 	},
+	{
+		regexp.MustCompile("looked like an HTTP/1.1 header|missing selected ALPN property|no application protocol"),
+		connectFailure{"the port doesn't serve gRPC and may be the node's HTTP port: use its client port, 7400 by default", true},
+	},
 	{regexp.MustCompile("connection refused"), connectFailure{"connection refused", false}},
 	{regexp.MustCompile("no such host|produced zero addresses"), connectFailure{"the hostname cannot be resolved", false}},
 }

@@ -223,13 +223,12 @@ func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv
 		}
 	}
 	change.Path = f.path
-	options := f.client.writeOptions()
-	for _, opt := range f.write {
-		opt.applyToWrite(options)
-	}
-	options.RequestId, options.Retry = id[:], nil
-	request := &kindredv1.UpdateRequest{Key: f.key.proto(), Changes: []*kindredv1.Change{change}, Ttl: f.ttl, Options: options}
-	response, err := unary(ctx, f.client, op, request, markingRetries())
+	response, err := withDefaults(ctx, f.client, f.key, func(linearizable bool) (*kindredv1.UpdateResponse, error) {
+		options := f.client.writeOptions(linearizable, f.write...)
+		options.RequestId, options.Retry = id[:], nil
+		request := &kindredv1.UpdateRequest{Key: f.key.proto(), Changes: []*kindredv1.Change{change}, Ttl: f.ttl, Options: options}
+		return unary(ctx, f.client, op, request, markingRetries())
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -273,7 +272,9 @@ func (f *field) read(ctx context.Context, opts []ReadOption) (*kindredv1.MergedV
 		return nil, err
 	}
 	opts = append(opts[:len(opts):len(opts)], readAllVersions)
-	response, err := unary(ctx, f.client, op, f.client.getRequest(f.key, opts), getCRDT)
+	response, err := withDefaults(ctx, f.client, f.key, func(linearizable bool) (*kindredv1.GetResponse, error) {
+		return unary(ctx, f.client, op, f.client.getRequest(linearizable, f.key, opts), getCRDT)
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,18 @@
 // Package kindred is the Go client for Kindred, a Dynamo-style key-value store with a gRPC API.
 //
-// A [Client] reads and writes keys through any node of a cluster:
+// A [Client] reads and writes keys through any node of a cluster. Create one with [Connect], [FromEnv] or [NewClient].
+// A [Bucket] stores values of one type, as JSON by default:
 //
-//	client, err := kindred.NewClient([]string{"127.0.0.1:7400", "127.0.0.1:7401"})
+//	client, err := kindred.Connect("kindred://127.0.0.1:7400,127.0.0.1:7401")
 //	if err != nil {
 //		return err
 //	}
 //	defer client.Close()
+//
+//	carts := kindred.NewBucket[Cart](client, "default")
+//	cart, found, err := carts.Get(ctx, "cart/7")
+//
+// The client's own methods work with bytes, and expose every version of a key:
 //
 //	result, err := client.Get(ctx, "default", "cart/7")
 //	if err != nil {
@@ -69,6 +75,10 @@
 // a bucket:
 //
 //	for day, err := range client.Scan("default/visits/ann").All(ctx) {
+//
+// # Testing
+//
+// Package [github.com/kindred-db/kindred/clients/go/kindredtest] starts an in-memory node for a test.
 //
 // # Generated stubs
 //

@@ -12,11 +12,13 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// An endpoint is a node's address and its gRPC channel, which reconnects automatically.
+// An endpoint is a node's address and its gRPC channel, which reconnects automatically. Long-lived streams use
+// separate channels.
 type endpoint struct {
 	address string
 	conn    *grpc.ClientConn
 	kv      kindredv1.KeyValueServiceClient
+	streams streamPool
 }
 
 func dial(address string, opts []grpc.DialOption) (*endpoint, error) {
@@ -25,7 +27,13 @@ func dial(address string, opts []grpc.DialOption) (*endpoint, error) {
 		return nil, fmt.Errorf("kindred: endpoint %q: %w", address, err)
 	}
 	conn.Connect()
-	return &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}, nil
+	e := &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}
+	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
+	return e, nil
+}
+
+func (e *endpoint) close() error {
+	return errors.Join(e.conn.Close(), e.streams.close())
 }
 
 // usable reports whether a call would be sent immediately. It also reconnects an idle channel for later calls.
@@ -47,6 +55,8 @@ func (e *endpoint) state() connectivity.State {
 type endpoints struct {
 	all    []*endpoint
 	cursor atomic.Uint32
+	// watchCursor is separate from cursor, so that the calls between two watches don't affect where the watches go.
+	watchCursor atomic.Uint32
 }
 
 func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
@@ -92,6 +102,17 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 	return best
 }
 
+// nextForWatch spreads watches evenly, because each node limits their number. Unlike next, it doesn't skip endpoints that
+// are still connecting. It returns nil if every endpoint is down.
+func (es *endpoints) nextForWatch() *endpoint {
+	for range es.all {
+		if e := es.all[es.watchCursor.Add(1)%uint32(len(es.all))]; rankOf(e.state()) < worstRank {
+			return e
+		}
+	}
+	return nil
+}
+
 const (
 	// retryRank is the rank given to the endpoint of the previous attempt. That endpoint is a worse choice than an
 	// endpoint that is still connecting, but a better choice than an endpoint that is down.
@@ -113,7 +134,7 @@ func rankOf(state connectivity.State) int {
 func (es *endpoints) close() error {
 	var errs []error
 	for _, e := range es.all {
-		errs = append(errs, e.conn.Close())
+		errs = append(errs, e.close())
 	}
 	return errors.Join(errs...)
 }

@@ -70,6 +70,8 @@ func TestNewClientRejectsInvalidArguments(t *testing.T) {
 		"zero attempts":        func() (*Client, error) { return NewClient([]string{"h:1"}, WithAttempts(0)) },
 		"zero update attempts": func() (*Client, error) { return NewClient([]string{"h:1"}, WithUpdateAttempts(0)) },
 		"token without TLS":    func() (*Client, error) { return NewClient([]string{"h:1"}, WithToken("secret")) },
+		"list as one endpoint": func() (*Client, error) { return NewClient([]string{"a:1,b:2"}) },
+		"URL as an endpoint":   func() (*Client, error) { return NewClient([]string{"kindred://a:1"}) },
 		"malformed endpoint":   func() (*Client, error) { return NewClient([]string{"dns://%zz/h"}) },
 	}
 	for name, open := range tests {

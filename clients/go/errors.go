@@ -242,8 +242,8 @@ func (e *Error) Is(target error) bool {
 // GRPCStatus returns the status for [status.FromError]. The status has no details; use Detail instead.
 func (e *Error) GRPCStatus() *status.Status { return status.New(e.Code, e.Message) }
 
-// A ConflictError is returned by [Client.Update] when it cannot resolve a key's siblings. [errors.Is] matches it
-// against [ErrConflict].
+// A ConflictError is returned by [Client.Update] and the methods of [Bucket] when they cannot resolve a key's siblings.
+// [errors.Is] matches it against [ErrConflict].
 type ConflictError struct {
 	Key Key
 	// Versions holds the siblings that the update last read. It is empty if the update wrote the key and then failed to
@@ -256,10 +256,16 @@ type ConflictError struct {
 	Applied bool
 
 	cause error
+	// read is true if the error comes from a read instead of an update.
+	read bool
 }
 
 // Error returns a one-line description of the failure.
 func (e *ConflictError) Error() string {
+	if e.read {
+		return fmt.Sprintf("kindred: key %q in bucket %q has %d concurrent versions; merge them with Bucket.WithResolver",
+			e.Key.Key, e.Key.normal().Bucket, len(e.Versions))
+	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "kindred: update of %q in bucket %q: ", e.Key.Key, e.Key.normal().Bucket)
 	if len(e.Versions) > 0 {
@@ -310,6 +316,10 @@ func failureOf(err error, sent bool) failure {
 	}
 	if f.code == codes.Unavailable && f.detail == nil {
 		f.connectFailure = parseConnectFailure(f.message)
+	}
+	if f.detail == nil && strings.Contains(f.message, "HTTP status code received from server: 413") {
+		f.message = "a proxy rejected the request as too large (HTTP 413). nginx counts a whole pipeline or batch " +
+			"against client_max_body_size, so set it to 0"
 	}
 	return f
 }

@@ -114,7 +114,9 @@ func (c *Client) get(ctx context.Context, key Key, opts []ReadOption) (GetResult
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	response, err := unary(ctx, c, op, c.getRequest(key, opts), getPlain)
+	response, err := withDefaults(ctx, c, key, func(linearizable bool) (*kindredv1.GetResponse, error) {
+		return unary(ctx, c, op, c.getRequest(linearizable, key, opts), getPlain)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -122,19 +124,22 @@ func (c *Client) get(ctx context.Context, key Key, opts []ReadOption) (GetResult
 	return getResultFromProto(response), nil
 }
 
-func (c *Client) getRequest(key Key, opts []ReadOption) *kindredv1.GetRequest {
-	return &kindredv1.GetRequest{Key: key.proto(), Options: c.readOptions(opts)}
+func (c *Client) getRequest(linearizable bool, key Key, opts []ReadOption) *kindredv1.GetRequest {
+	return &kindredv1.GetRequest{Key: key.proto(), Options: c.readOptions(linearizable, opts)}
 }
 
 // readOptions applies opts on top of the client's defaults. Callers must not modify the result, which is shared if opts
-// is empty.
-func (c *Client) readOptions(opts []ReadOption) *kindredv1.ReadOptions {
-	if len(opts) == 0 {
+// is empty. For a linearizable bucket, it omits the default levels.
+func (c *Client) readOptions(linearizable bool, opts []ReadOption) *kindredv1.ReadOptions {
+	if len(opts) == 0 && !linearizable {
 		return c.options.read
 	}
 	o := new(kindredv1.ReadOptions)
 	if c.options.read != nil {
 		o = proto.CloneOf(c.options.read)
+	}
+	if linearizable {
+		o.Strength, o.Fallback = nil, nil
 	}
 	for _, opt := range opts {
 		opt.applyToRead(o)

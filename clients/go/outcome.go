@@ -25,8 +25,10 @@ func (c *Client) WriteOutcome(ctx context.Context, bucket, key string, id Reques
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	request := &kindredv1.GetWriteOutcomeRequest{Key: op.key.proto(), RequestId: id[:], Options: c.readOptions(opts)}
-	response, err := unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.GetWriteOutcome)
+	response, err := withDefaults(ctx, c, op.key, func(linearizable bool) (*kindredv1.GetWriteOutcomeResponse, error) {
+		request := &kindredv1.GetWriteOutcomeRequest{Key: op.key.proto(), RequestId: id[:], Options: c.readOptions(linearizable, opts)}
+		return unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.GetWriteOutcome)
+	})
 	if err != nil {
 		return nil, err
 	}

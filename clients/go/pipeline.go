@@ -79,7 +79,10 @@ func (p *Pipeline) Close() error {
 // deadline of ctx also applies to the read itself. To stop waiting for a queued operation, use [Future.Wait].
 func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOption) *Future[GetResult] {
 	op := operation{name: "get", key: Key{bucket, key}}
-	request := &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: p.client.getRequest(op.key, opts)}}
+	opts = slices.Clone(opts)
+	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Get{Get: p.client.getRequest(linearizable, op.key, opts)}}, RequestID{}
+	}
 	return enqueue(ctx, p, op, Value{}, request, func(r *kindredv1.OperationResult) GetResult {
 		p.client.observe(r.GetGet().GetReport().GetTopologyEpoch())
 		return getResultFromProto(r.GetGet())
@@ -89,9 +92,11 @@ func (p *Pipeline) Get(ctx context.Context, bucket, key string, opts ...ReadOpti
 // Put queues a put; see [Client.Put] and [Pipeline.Get]. Do not modify the value until the put completes.
 func (p *Pipeline) Put(ctx context.Context, bucket, key string, value Value, opts ...PutOption) *Future[*WriteResult] {
 	op := operation{name: "put", write: true, key: Key{bucket, key}}
-	put := p.client.putRequest(op.key, value, opts)
-	op.requestID = RequestID(put.GetOptions().GetRequestId())
-	request := &kindredv1.Operation{Op: &kindredv1.Operation_Put{Put: put}}
+	opts = slices.Clone(opts)
+	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+		put := p.client.putRequest(linearizable, op.key, value, opts)
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Put{Put: put}}, RequestID(put.Options.RequestId)
+	}
 	return enqueue(ctx, p, op, value, request, func(r *kindredv1.OperationResult) *WriteResult {
 		p.client.observe(r.GetPut().GetReport().GetTopologyEpoch())
 		return putResultFromProto(r.GetPut())
@@ -101,9 +106,11 @@ func (p *Pipeline) Put(ctx context.Context, bucket, key string, value Value, opt
 // Delete queues a delete; see [Client.Delete] and [Pipeline.Get].
 func (p *Pipeline) Delete(ctx context.Context, bucket, key string, opts ...DeleteOption) *Future[*WriteResult] {
 	op := operation{name: "delete", write: true, key: Key{bucket, key}}
-	del := p.client.deleteRequest(op.key, opts)
-	op.requestID = RequestID(del.GetOptions().GetRequestId())
-	request := &kindredv1.Operation{Op: &kindredv1.Operation_Delete{Delete: del}}
+	opts = slices.Clone(opts)
+	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+		del := p.client.deleteRequest(linearizable, op.key, opts)
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Delete{Delete: del}}, RequestID(del.Options.RequestId)
+	}
 	return enqueue(ctx, p, op, Value{}, request, func(r *kindredv1.OperationResult) *WriteResult {
 		p.client.observe(r.GetDelete().GetReport().GetTopologyEpoch())
 		return deleteResultFromProto(r.GetDelete())
@@ -113,9 +120,11 @@ func (p *Pipeline) Delete(ctx context.Context, bucket, key string, opts ...Delet
 // Touch queues a touch; see [Client.Touch] and [Pipeline.Get].
 func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchOption) *Future[*TouchResult] {
 	op := operation{name: "touch", write: true, key: Key{bucket, key}}
-	touch := p.client.touchRequest(op.key, opts)
-	op.requestID = RequestID(touch.GetOptions().GetRequestId())
-	request := &kindredv1.Operation{Op: &kindredv1.Operation_Touch{Touch: touch}}
+	opts = slices.Clone(opts)
+	request := func(linearizable bool) (*kindredv1.Operation, RequestID) {
+		touch := p.client.touchRequest(linearizable, op.key, opts)
+		return &kindredv1.Operation{Op: &kindredv1.Operation_Touch{Touch: touch}}, RequestID(touch.Options.RequestId)
+	}
 	return enqueue(ctx, p, op, Value{}, request, func(r *kindredv1.OperationResult) *TouchResult {
 		p.client.observe(r.GetTouch().GetReport().GetTopologyEpoch())
 		return touchResultFromProto(r.GetTouch())
@@ -130,12 +139,23 @@ type pipelined struct {
 	bytes    int
 	deadline time.Time
 	resolve  func(*kindredv1.OperationResult, error)
+	// rebuild is nil if request was built for a linearizable bucket.
+	rebuild requestBuilder
 }
 
+// A requestBuilder returns the request for an operation, and its request ID if the operation is a write.
+type requestBuilder func(linearizable bool) (*kindredv1.Operation, RequestID)
+
 func enqueue[T any](
-	ctx context.Context, p *Pipeline, op operation, value Value, request *kindredv1.Operation,
+	ctx context.Context, p *Pipeline, op operation, value Value, build requestBuilder,
 	convert func(*kindredv1.OperationResult) T,
 ) *Future[T] {
+	linearizable := p.client.linearizable.has(op.key)
+	request, id := build(linearizable)
+	op.requestID = id
+	if linearizable {
+		build = nil
+	}
 	f := &Future[T]{op: op, done: make(chan struct{})}
 	deadline := time.Now().Add(p.client.options.timeout)
 	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
@@ -164,6 +184,7 @@ func enqueue[T any](
 		request:  request,
 		bytes:    bytes,
 		deadline: deadline,
+		rebuild:  build,
 		resolve: func(r *kindredv1.OperationResult, err error) {
 			if err != nil {
 				f.resolve(none, err)
@@ -245,6 +266,10 @@ func (p *Pipeline) failed(op *pipelined, f failure) {
 	}
 	failed := op.failed(f, ended)
 	delay, again := op.next(f, ended != nil, time.Until(op.deadline))
+	if op.rebuild != nil && p.client.mayHaveRejectedDefaults(failed) {
+		go p.resendWithoutDefaults(op, failed)
+		return
+	}
 	if !again {
 		op.resolve(nil, failed)
 		return
@@ -257,6 +282,19 @@ func (p *Pipeline) failed(op *pipelined, f failure) {
 		markRetry(op.request.GetTouch())
 	}
 	time.AfterFunc(delay, func() { p.send(op) })
+}
+
+// resendWithoutDefaults resends an operation if its bucket is linearizable. Otherwise, it fails the operation.
+func (p *Pipeline) resendWithoutDefaults(op *pipelined, failed *Error) {
+	ctx, cancel := context.WithDeadline(p.ctx, op.deadline)
+	defer cancel()
+	if !p.client.rejectedDefaults(ctx, op.op.key, failed) {
+		op.resolve(nil, failed)
+		return
+	}
+	op.request, op.op.requestID = op.rebuild(true)
+	op.rebuild, op.attempts = nil, attempts{op: op.op, limit: op.limit}
+	p.send(op)
 }
 
 // sweep periodically fails operations that have timed out. Otherwise, operations on a hung stream would never complete.

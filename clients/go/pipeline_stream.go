@@ -77,7 +77,13 @@ func (s *opStream) add(op *pipelined) bool {
 func (s *opStream) run() {
 	defer s.cancel()
 	s.token = s.pipeline.client.options.currentToken()
-	stream, err := s.endpoint.kv.Pipeline(s.ctx)
+	conn, release, err := s.endpoint.streams.acquire()
+	if err != nil {
+		s.end(err)
+		return
+	}
+	defer release()
+	stream, err := kindredv1.NewKeyValueServiceClient(conn).Pipeline(s.ctx)
 	if err != nil {
 		s.end(err)
 		return

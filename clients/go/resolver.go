@@ -2,7 +2,6 @@ package kindred
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"slices"
 )
@@ -43,6 +42,14 @@ func UnionOf[T cmp.Ordered]() Resolver {
 // skips deletions, and returns nil if every sibling is a deletion. The merge function receives the values from oldest
 // to newest. The result has the content type and metadata of the newest value.
 func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
+	return mergeDecoded(jsonCodec[T]{}, merge)
+}
+
+// LastValue is a resolver for [Bucket.WithResolver] that keeps the most recently written value and discards the others.
+// Unlike with [LastWriter], a value always wins over a concurrent deletion.
+func LastValue[T any](values []T) (T, error) { return values[len(values)-1], nil }
+
+func mergeDecoded[T any](codec Codec[T], merge func(values []T) (T, error)) Resolver {
 	return func(siblings []Version) (*Value, error) {
 		live := slices.DeleteFunc(slices.Clone(siblings), func(v Version) bool { return v.Deleted })
 		if len(live) == 0 {
@@ -51,7 +58,8 @@ func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
 		slices.SortFunc(live, compareWritten)
 		values := make([]T, len(live))
 		for i, version := range live {
-			if err := json.Unmarshal(version.Value.Data, &values[i]); err != nil {
+			var err error
+			if values[i], err = codec.Decode(version.Value.Data); err != nil {
 				return nil, fmt.Errorf("version %v: %w", version.Dot, err)
 			}
 		}
@@ -60,7 +68,7 @@ func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
 			return nil, err
 		}
 		value := live[len(live)-1].Value
-		if value.Data, err = json.Marshal(merged); err != nil {
+		if value.Data, err = codec.Encode(merged); err != nil {
 			return nil, err
 		}
 		return &value, nil

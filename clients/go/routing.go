@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -130,6 +132,13 @@ func (r *routing) usable(last *endpoint) *endpoint {
 	return nil
 }
 
+// all returns the configured and discovered nodes.
+func (r *routing) all() []*endpoint {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Collect(maps.Values(r.endpoints))
+}
+
 // replicas returns a key's replicas as indexes into p.nodes.
 func (p *placement) replicas(bucket, key string) []uint32 {
 	// In Go, shifting by 64 yields 0, which is correct when there is only one partition.
@@ -225,7 +234,7 @@ func (r *routing) closeDeparted(before *placement) {
 		delete(r.endpoints, e.address)
 		go func() {
 			_ = sleep(r.client.ctx, r.client.options.timeout)
-			e.conn.Close()
+			e.close()
 		}()
 	}
 }
@@ -303,7 +312,7 @@ func (r *routing) close() {
 	}
 	for _, e := range r.endpoints {
 		if !own[e] {
-			e.conn.Close()
+			e.close()
 		}
 	}
 }

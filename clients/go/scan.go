@@ -111,6 +111,8 @@ type Scan[T any] struct {
 	done     bool
 	atLimit  bool
 	progress ScanProgress
+	// defaultLevel is true while the request uses the client's default consistency level.
+	defaultLevel bool
 }
 
 // Scan returns a scan over the keys in a bucket, group or range:
@@ -152,14 +154,18 @@ func newScan[T any](
 	s := &scanSettings{request: &kindredv1.ScanRequest{
 		Range:   allKeys(bucket),
 		Content: content,
-		// Of the client's default read options, only the consistency level applies to scans.
-		Options: &kindredv1.ReadOptions{Strength: c.options.read.GetStrength()},
+		Options: new(kindredv1.ReadOptions),
 	}}
 	for _, opt := range opts {
 		opt.applyToScan(s)
 	}
 	op := operation{name: "scan", key: Key{Bucket: bucket}}
 	scan := &Scan[T]{client: c, request: s.request, item: item, invalid: op.invalidKey()}
+	if s.request.Options.Strength == nil {
+		// Of the client's default read options, only the consistency level applies to scans.
+		s.request.Options.Strength = c.readOptions(c.linearizable.has(op.key), nil).GetStrength()
+		scan.defaultLevel = s.request.Options.Strength != nil
+	}
 	if s.invalidLimit {
 		scan.invalid = invalidArgument(op, "limit", "must be at least 1")
 	}
@@ -178,15 +184,11 @@ func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		err := s.invalid
 		if err == nil && !s.done && !s.atLimit {
-			err = follow(ctx, s.client, operation{name: "scan"}, s.open, func(m *kindredv1.ScanResponse) bool {
-				for _, row := range m.GetRows() {
-					if !yield(s.item(row), nil) {
-						return false
-					}
-				}
-				s.advance(m)
-				return !s.done && !s.atLimit
-			})
+			err = s.follow(ctx, yield)
+			if s.defaultLevel && s.client.rejectedDefaults(ctx, Key{Bucket: s.request.Range.Bucket}, err) {
+				s.request.Options.Strength, s.defaultLevel = nil, false
+				err = s.follow(ctx, yield)
+			}
 		}
 		if err != nil {
 			var none T
@@ -195,8 +197,20 @@ func (s *Scan[T]) All(ctx context.Context) iter.Seq2[T, error] {
 	}
 }
 
-func (s *Scan[T]) open(ctx context.Context, e *endpoint) (grpc.ServerStreamingClient[kindredv1.ScanResponse], error) {
-	return e.kv.Scan(ctx, s.request)
+func (s *Scan[T]) follow(ctx context.Context, yield func(T, error) bool) error {
+	return follow(ctx, s.client, operation{name: "scan"}, s.open, func(m *kindredv1.ScanResponse) bool {
+		for _, row := range m.GetRows() {
+			if !yield(s.item(row), nil) {
+				return false
+			}
+		}
+		s.advance(m)
+		return !s.done && !s.atLimit
+	})
+}
+
+func (s *Scan[T]) open(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[kindredv1.ScanResponse], error) {
+	return kindredv1.NewKeyValueServiceClient(conn).Scan(ctx, s.request)
 }
 
 func (s *Scan[T]) advance(m *kindredv1.ScanResponse) {

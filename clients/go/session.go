@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
@@ -77,15 +78,14 @@ func (s *Session) Put(ctx context.Context, bucket, key string, value Value, opts
 	if err := op.invalid(value); err != nil {
 		return nil, err
 	}
-	request := s.client.putRequest(op.key, value, opts)
-	if _, ok := request.GetCausality().(*kindredv1.PutRequest_Context); ok {
+	if _, ok := s.client.putRequest(false, op.key, value, opts).GetCausality().(*kindredv1.PutRequest_Context); ok {
 		return nil, contextInSession(op)
 	}
 	return s.write(ctx, op, func(seen CausalContext) (*WriteResult, error) {
 		if !seen.IsZero() {
-			WithCausalContext(seen).applyToPut(request)
+			opts = append(slices.Clip(opts), WithCausalContext(seen))
 		}
-		return s.client.sendPut(ctx, op, request)
+		return s.client.put(ctx, op.key, value, opts)
 	})
 }
 
@@ -96,15 +96,14 @@ func (s *Session) Delete(ctx context.Context, bucket, key string, opts ...Delete
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	request := s.client.deleteRequest(op.key, opts)
-	if _, ok := request.GetCausality().(*kindredv1.DeleteRequest_Context); ok {
+	if _, ok := s.client.deleteRequest(false, op.key, opts).GetCausality().(*kindredv1.DeleteRequest_Context); ok {
 		return nil, contextInSession(op)
 	}
 	return s.write(ctx, op, func(seen CausalContext) (*WriteResult, error) {
 		if !seen.IsZero() {
-			WithCausalContext(seen).applyToDelete(request)
+			opts = append(slices.Clip(opts), WithCausalContext(seen))
 		}
-		return s.client.sendDelete(ctx, op, request)
+		return s.client.delete(ctx, op.key, opts)
 	})
 }
 

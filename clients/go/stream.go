@@ -20,7 +20,7 @@ import (
 // endpoint, and gives up if it cannot do so within the client's timeout.
 func follow[Message any](
 	ctx context.Context, c *Client, op operation,
-	open func(context.Context, *endpoint) (grpc.ServerStreamingClient[Message], error), take func(*Message) (more bool),
+	open opener[Message], take func(*Message) (more bool),
 ) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -32,18 +32,15 @@ func follow[Message any](
 	a := &attempts{op: op, limit: math.MaxInt}
 	var deadline time.Time
 	for {
-		a.endpoint = c.route(op.key, a.endpoint)
+		a.endpoint = c.routeOperation(op, a.endpoint)
 		a.count++
-		stream, err := open(ctx, a.endpoint)
 		delivered := false
-		for err == nil {
-			var message *Message
-			if message, err = stream.Recv(); err == nil {
-				a.count, a.misconfigured, delivered = 1, "", true
-				if !take(message) {
-					return nil
-				}
-			}
+		err := readStream(ctx, a.endpoint, open, func(message *Message) bool {
+			a.count, a.misconfigured, delivered = 1, "", true
+			return take(message)
+		})
+		if err == nil {
+			return nil
 		}
 		if errors.Is(err, io.EOF) {
 			err = status.Error(codes.Unavailable, "the server ended the stream")
@@ -66,6 +63,28 @@ func follow[Message any](
 			return failed.interruptedBy(cmp.Or(c.closedError(), ctx.Err()))
 		}
 	}
+}
+
+// An opener starts a stream on a channel.
+type opener[Message any] func(context.Context, grpc.ClientConnInterface) (grpc.ServerStreamingClient[Message], error)
+
+// readStream opens a stream on one of the endpoint's stream channels, and reads it until it fails or take returns false.
+func readStream[Message any](ctx context.Context, e *endpoint, open opener[Message], take func(*Message) bool) error {
+	conn, release, err := e.streams.acquire()
+	if err != nil {
+		return err
+	}
+	defer release()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := open(ctx, conn)
+	for err == nil {
+		var message *Message
+		if message, err = stream.Recv(); err == nil && !take(message) {
+			return nil
+		}
+	}
+	return err
 }
 
 // tokenText encodes a resume token as text, in the same format that the CLI uses.

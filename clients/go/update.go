@@ -71,7 +71,9 @@ func WritingWith(opts ...WriteOption) UpdateOption {
 }
 
 // Expiring sets the expiry of the value that an update stores. Pass [WithTTL], [WithExpireTime] or [WithKeptExpiry]. As
-// with any put, the default is the bucket's TTL.
+// with any put, the default is the bucket's TTL, so an update without this option removes or resets the key's expiry.
+//
+// With [WithKeptExpiry], the update writes the expiration time that it read, so concurrent updates keep it too.
 func Expiring(expiry PutOption) UpdateOption {
 	return updateOption(func(u *update) { u.expiry = expiry })
 }
@@ -109,6 +111,8 @@ type update struct {
 	readOptions  []ReadOption
 	writeOptions []WriteOption
 	expiry       PutOption
+	// createsWithDefaultTTL makes WithKeptExpiry use the bucket's TTL if the key is absent.
+	createsWithDefaultTTL bool
 
 	// left is the number of write attempts that the update may still make.
 	left int
@@ -122,6 +126,8 @@ type update struct {
 	// write's context.
 	versions []Version
 	context  CausalContext
+	// linearizable is true if the last read found a value in a linearizable bucket.
+	linearizable bool
 }
 
 func (c *Client) newUpdate(key Key, change func(*Value) (Change, error), opts []UpdateOption) *update {
@@ -276,7 +282,7 @@ func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
 	u.context = result.CausalContext()
 	switch r := result.(type) {
 	case *Found:
-		u.versions = []Version{r.Version}
+		u.versions, u.linearizable = []Version{r.Version}, r.Revision != 0
 		return &r.Value, nil
 	case *Conflict:
 		u.versions = r.Versions
@@ -316,10 +322,39 @@ func (u *update) send(ctx context.Context, change Change) (*WriteResult, error) 
 	for _, opt := range u.writeOptions {
 		opts = append(opts, opt)
 	}
-	if u.expiry != nil {
-		opts = append(opts, u.expiry)
+	if expiry := u.expiryOfWrite(); expiry != nil {
+		opts = append(opts, expiry)
 	}
 	return u.client.put(ctx, u.key, change.value, opts)
+}
+
+// expiryOfWrite returns the expiry option for the next put, or nil for the bucket's TTL.
+//
+// It replaces WithKeptExpiry with the latest expiration time that the update read. The server keeps the expiry only of
+// versions that it still holds, so it would store the value without one if a concurrent write had superseded those
+// versions or they had expired. In a linearizable bucket, such a put fails instead.
+func (u *update) expiryOfWrite() PutOption {
+	if _, kept := u.expiry.(keepExpiryOption); !kept {
+		return u.expiry
+	}
+	var latest time.Time
+	for _, version := range u.versions {
+		switch {
+		case version.Deleted:
+		case version.ExpireTime.IsZero() || u.linearizable:
+			return u.expiry
+		case version.ExpireTime.After(latest):
+			latest = version.ExpireTime
+		}
+	}
+	switch {
+	case !latest.IsZero():
+		return WithExpireTime(latest)
+	case u.createsWithDefaultTTL:
+		return nil
+	default:
+		return u.expiry
+	}
 }
 
 // conflict returns the error for an update that gives up. If cause is itself a ConflictError, it is flattened rather

@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -199,8 +200,8 @@ func versionFromProto(v *kindredv1.Version) Version {
 // supersedes exactly those versions, and a read with [WithMinContext] reflects at least those versions. A context is
 // valid only for the key and cluster that it came from. The zero value means no context.
 //
-// To store or transmit a context, use [CausalContext.Bytes] and [NewCausalContext], or its text form for JSON and
-// headers.
+// To store or transmit a context, use [CausalContext.Bytes] and [NewCausalContext], or [CausalContext.Text] and
+// [ParseCausalContext]. A context also survives JSON encoding.
 type CausalContext struct {
 	token []byte
 }
@@ -209,6 +210,22 @@ type CausalContext struct {
 func NewCausalContext(token []byte) CausalContext {
 	return CausalContext{token: bytes.Clone(token)}
 }
+
+// ParseCausalContext restores a context from [CausalContext.Text], from [CausalContext.String], or from the text form
+// of a context in another language's client. It rejects empty text, because a write with an empty context is blind.
+func ParseCausalContext(text string) (CausalContext, error) {
+	var c CausalContext
+	if err := c.UnmarshalText([]byte(text)); err != nil {
+		return c, err
+	}
+	if c.IsZero() {
+		return c, errors.New("kindred: causal context: the text is empty; pass the result of CausalContext.Text")
+	}
+	return c, nil
+}
+
+// Text returns the token in base64url, which is safe for headers and URLs. The clients in all languages accept it.
+func (c CausalContext) Text() string { return base64.RawURLEncoding.EncodeToString(c.token) }
 
 // Bytes returns a copy of the token, which is at most 4 KiB long.
 func (c CausalContext) Bytes() []byte { return bytes.Clone(c.token) }
@@ -224,9 +241,12 @@ func (c CausalContext) MarshalText() ([]byte, error) {
 	return base64.StdEncoding.AppendEncode(nil, c.token), nil
 }
 
-// UnmarshalText implements [encoding.TextUnmarshaler].
+// UnmarshalText implements [encoding.TextUnmarshaler]. It accepts base64 and base64url.
 func (c *CausalContext) UnmarshalText(text []byte) error {
 	token, err := base64.StdEncoding.AppendDecode(nil, text)
+	if err != nil {
+		token, err = base64.RawURLEncoding.AppendDecode(nil, text)
+	}
 	if err != nil {
 		return fmt.Errorf("kindred: causal context: %w", err)
 	}

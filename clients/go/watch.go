@@ -114,7 +114,7 @@ func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 	return func(yield func(WatchEvent, error) bool) {
 		err := w.invalid
 		if err == nil {
-			err = follow(ctx, w.client, operation{name: "watch"}, w.open, func(m *kindredv1.WatchResponse) bool {
+			err = follow(ctx, w.client, operation{name: "watch", spread: true}, w.open, func(m *kindredv1.WatchResponse) bool {
 				for _, event := range eventsOf(m) {
 					if !yield(event, nil) {
 						return false
@@ -133,8 +133,8 @@ func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 	}
 }
 
-func (w *Watch) open(ctx context.Context, e *endpoint) (grpc.ServerStreamingClient[kindredv1.WatchResponse], error) {
-	return kindredv1.NewWatchServiceClient(e.conn).Watch(ctx, w.request)
+func (w *Watch) open(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ServerStreamingClient[kindredv1.WatchResponse], error) {
+	return kindredv1.NewWatchServiceClient(conn).Watch(ctx, w.request)
 }
 
 func eventsOf(m *kindredv1.WatchResponse) []WatchEvent {

@@ -112,3 +112,31 @@ func TestWatchReopensWhenItsTokenExpires(t *testing.T) {
 		t.Errorf("got %v after %d calls", last, calls)
 	}
 }
+
+func TestBucketWatchReportsGapsAndInvalidValues(t *testing.T) {
+	change := func(key string, state *kindredv1.GetResponse) *kindredv1.KeyChange {
+		return &kindredv1.KeyChange{Key: &kindredv1.Key{Key: []byte(key)}, State: state}
+	}
+	n := startNode(t, func(n *fakeNode) {
+		n.onWatch = func(_ *kindredv1.WatchRequest, stream watchStream) error {
+			return stream.Send(&kindredv1.WatchResponse{Gap: true, Synced: true, Changes: []*kindredv1.KeyChange{
+				change("a", found("c", "1")), change("b", absent("c")), change("c", conflict("c", "1", "2")), change("d", found("c", "{")),
+			}})
+		}
+	})
+	want := []Event[int]{
+		{Kind: EventGap}, {Kind: EventPut, Key: "a", Value: 1}, {Kind: EventDelete, Key: "b"}, {Key: "c"}, {Key: "d"}, {Kind: EventSynced},
+	}
+	var got []Event[int]
+	for event, err := range NewBucket[int](dialNodes(t, []*fakeNode{n}), "").Watch(t.Context(), "") {
+		if (err != nil) != (event.Kind == 0) || errors.Is(err, ErrConflict) != (event.Key == "c") {
+			t.Errorf("got %+v, %v", event, err)
+		}
+		if got = append(got, event); len(got) == len(want) {
+			break
+		}
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %+v", got)
+	}
+}

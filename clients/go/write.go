@@ -58,7 +58,9 @@ func (c *Client) put(ctx context.Context, key Key, value Value, opts []PutOption
 	if err := op.invalid(value); err != nil {
 		return nil, err
 	}
-	return c.sendPut(ctx, op, c.putRequest(key, value, opts))
+	return withDefaults(ctx, c, key, func(linearizable bool) (*WriteResult, error) {
+		return c.sendPut(ctx, op, c.putRequest(linearizable, key, value, opts))
+	})
 }
 
 func (c *Client) sendPut(ctx context.Context, op operation, request *kindredv1.PutRequest) (*WriteResult, error) {
@@ -82,7 +84,9 @@ func (c *Client) delete(ctx context.Context, key Key, opts []DeleteOption) (*Wri
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	return c.sendDelete(ctx, op, c.deleteRequest(key, opts))
+	return withDefaults(ctx, c, key, func(linearizable bool) (*WriteResult, error) {
+		return c.sendDelete(ctx, op, c.deleteRequest(linearizable, key, opts))
+	})
 }
 
 func (c *Client) sendDelete(ctx context.Context, op operation, request *kindredv1.DeleteRequest) (*WriteResult, error) {
@@ -102,9 +106,11 @@ func (c *Client) Touch(ctx context.Context, bucket, key string, opts ...TouchOpt
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
 	}
-	request := c.touchRequest(op.key, opts)
-	op.requestID = RequestID(request.GetOptions().GetRequestId())
-	response, err := unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.Touch)
+	response, err := withDefaults(ctx, c, op.key, func(linearizable bool) (*kindredv1.TouchResponse, error) {
+		request := c.touchRequest(linearizable, op.key, opts)
+		op.requestID = RequestID(request.GetOptions().GetRequestId())
+		return unary(ctx, c, op, request, kindredv1.KeyValueServiceClient.Touch)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -112,8 +118,8 @@ func (c *Client) Touch(ctx context.Context, bucket, key string, opts ...TouchOpt
 	return touchResultFromProto(response), nil
 }
 
-func (c *Client) putRequest(key Key, value Value, opts []PutOption) *kindredv1.PutRequest {
-	request := &kindredv1.PutRequest{Key: key.proto(), Value: value.proto(), Options: c.writeOptions()}
+func (c *Client) putRequest(linearizable bool, key Key, value Value, opts []PutOption) *kindredv1.PutRequest {
+	request := &kindredv1.PutRequest{Key: key.proto(), Value: value.proto(), Options: c.writeOptions(linearizable)}
 	for _, opt := range opts {
 		opt.applyToPut(request)
 	}
@@ -121,8 +127,8 @@ func (c *Client) putRequest(key Key, value Value, opts []PutOption) *kindredv1.P
 	return request
 }
 
-func (c *Client) deleteRequest(key Key, opts []DeleteOption) *kindredv1.DeleteRequest {
-	request := &kindredv1.DeleteRequest{Key: key.proto(), Options: c.writeOptions()}
+func (c *Client) deleteRequest(linearizable bool, key Key, opts []DeleteOption) *kindredv1.DeleteRequest {
+	request := &kindredv1.DeleteRequest{Key: key.proto(), Options: c.writeOptions(linearizable)}
 	for _, opt := range opts {
 		opt.applyToDelete(request)
 	}
@@ -130,8 +136,8 @@ func (c *Client) deleteRequest(key Key, opts []DeleteOption) *kindredv1.DeleteRe
 	return request
 }
 
-func (c *Client) touchRequest(key Key, opts []TouchOption) *kindredv1.TouchRequest {
-	request := &kindredv1.TouchRequest{Key: key.proto(), Options: c.writeOptions()}
+func (c *Client) touchRequest(linearizable bool, key Key, opts []TouchOption) *kindredv1.TouchRequest {
+	request := &kindredv1.TouchRequest{Key: key.proto(), Options: c.writeOptions(linearizable)}
 	for _, opt := range opts {
 		opt.applyToTouch(request)
 	}
@@ -139,10 +145,18 @@ func (c *Client) touchRequest(key Key, opts []TouchOption) *kindredv1.TouchReque
 	return request
 }
 
-// writeOptions returns a new WriteOptions message that is initialized with the client's defaults.
-func (c *Client) writeOptions() *kindredv1.WriteOptions {
+// writeOptions returns a new WriteOptions message with opts applied on top of the client's defaults. For a linearizable
+// bucket, it omits the default levels.
+func (c *Client) writeOptions(linearizable bool, opts ...WriteOption) *kindredv1.WriteOptions {
 	o := new(kindredv1.WriteOptions)
 	for _, opt := range c.options.write {
+		opt.applyToWrite(o)
+	}
+	if linearizable {
+		o.Strength = nil
+		o.Durability, o.Handoff = kindredv1.Durability_DURABILITY_UNSPECIFIED, kindredv1.Handoff_HANDOFF_UNSPECIFIED
+	}
+	for _, opt := range opts {
 		opt.applyToWrite(o)
 	}
 	return o

@@ -11,6 +11,23 @@ import (
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
 
+type Profile struct{ Name string }
+
+func profiles(ctx context.Context, client *kindred.Client) error {
+	users := kindred.NewBucket[Profile](client, "default").WithResolver(kindred.LastValue)
+	if err := users.Put(ctx, "user/ann", Profile{Name: "Ann"}, kindred.WithTTL(time.Hour)); err != nil {
+		return err
+	}
+	for user, err := range users.List(ctx, "user/") {
+		if err != nil {
+			return err
+		}
+		fmt.Println(user.Key, user.Value.Name)
+	}
+	_, err := users.DeletePrefix(ctx, "user/")
+	return err
+}
+
 func read(ctx context.Context, client *kindred.Client) error {
 	result, err := client.Get(ctx, "default", "cart/7", kindred.WithConsistency(kindred.One))
 	if err != nil {
@@ -129,7 +146,7 @@ func visits(ctx context.Context, client *kindred.Client) error {
 
 func main() {
 	ctx := context.Background()
-	client, err := kindred.NewClient([]string{"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"})
+	client, err := kindred.FromEnv()
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -144,7 +161,7 @@ func main() {
 	if err := orders(brief, client); !errors.Is(err, context.DeadlineExceeded) {
 		explain(err)
 	}
-	if err := errors.Join(visits(ctx, client), visit(ctx, client, "Ann"), read(ctx, client), lead(ctx, client, work), load(ctx, client, rows)); err != nil {
+	if err := errors.Join(profiles(ctx, client), visits(ctx, client), visit(ctx, client, "Ann"), read(ctx, client), lead(ctx, client, work), load(ctx, client, rows)); err != nil {
 		explain(err)
 	}
 }

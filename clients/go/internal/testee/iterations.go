@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"encoding/base64"
+	"fmt"
 	"iter"
 	"math"
+	"sync"
 
 	kindred "github.com/kindred-db/kindred/clients/go"
 )
@@ -144,4 +146,24 @@ func stateOf(key string, state kindred.GetResult) object {
 
 func keyOf(key string) object {
 	return object{"key": base64.StdEncoding.EncodeToString([]byte(key))}
+}
+
+// holdWatches returns when all of the watches have started. They end when the client is closed.
+func holdWatches(client *kindred.Client, r *request) (any, error) {
+	started := make(chan error, *r.Count)
+	for i := range *r.Count {
+		go func() {
+			var first sync.Once
+			key := kindred.WithKey(fmt.Sprint(string(*r.Prefix), i))
+			for _, err := range client.Watch(r.Bucket, key).All(context.Background()) {
+				first.Do(func() { started <- err })
+			}
+		}()
+	}
+	for range *r.Count {
+		if err := <-started; err != nil {
+			return nil, err
+		}
+	}
+	return object{}, nil
 }

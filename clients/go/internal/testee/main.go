@@ -28,7 +28,7 @@ func run() error {
 	lines.Buffer(nil, maxLineBytes)
 	for lines.Scan() {
 		var r request
-		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
+		if err := r.parse(lines.Bytes()); err != nil {
 			out.write(response{ID: r.ID, Error: unimplemented(err.Error())})
 			continue
 		}

@@ -197,7 +197,20 @@ func (t *testee) connect(r *request) (work, error) {
 	if r.DirectRouting {
 		opts = append(opts, kindred.WithDirectRouting())
 	}
-	client, err := kindred.NewClient(r.Endpoints, opts...)
+	read, readErr := r.Read.options()
+	write, writeErr := r.Write.options()
+	if err := errors.Join(readErr, writeErr); err != nil {
+		return nil, err
+	}
+	if r.Read != nil || r.Write != nil {
+		opts = append(opts, kindred.WithReadOptions(read...), kindred.WithWriteOptions(write...))
+	}
+	var client *kindred.Client
+	if r.URL != nil {
+		client, err = kindred.Connect(*r.URL, opts...)
+	} else {
+		client, err = kindred.NewClient(r.Endpoints, opts...)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -258,6 +271,12 @@ func onClient(client *kindred.Client, r *request) (work, error) {
 			count := func(n uint64) object { return object{"count": decimal(n)} }
 			return rendered(count)(client.Count(ctx, bucket, opts...))
 		}, err
+	case "typed":
+		return func(ctx context.Context) (any, error) { return typed(ctx, client, r.typed) }, nil
+	case "ensureBucket":
+		return func(ctx context.Context) (any, error) { return ensureBucket(ctx, client, r) }, nil
+	case "holdWatches":
+		return func(context.Context) (any, error) { return holdWatches(client, r) }, nil
 	case "placement":
 		return func(ctx context.Context) (any, error) { return placement(ctx, client, r.Keys) }, nil
 	}
@@ -338,7 +357,14 @@ func updateOf(r *request) (func(*kindred.Value) (kindred.Change, error), []kindr
 	if r.Fn == nil {
 		return nil, nil, fmt.Errorf("%w: update without fn", errUnimplemented)
 	}
-	return r.Fn.change, opts, nil
+	if r.KeepExpiry {
+		opts = append(opts, kindred.Expiring(kindred.WithKeptExpiry()))
+	}
+	pause := sync.OnceFunc(func() { time.Sleep(milliseconds(r.PauseMs)) })
+	return func(current *kindred.Value) (kindred.Change, error) {
+		pause()
+		return r.Fn.change(current)
+	}, opts, nil
 }
 
 func (f *function) change(current *kindred.Value) (kindred.Change, error) {

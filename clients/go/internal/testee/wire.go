@@ -24,6 +24,7 @@ type request struct {
 	Lock     string `json:"lock"`
 
 	Endpoints     []string `json:"endpoints"`
+	URL           *string  `json:"url"`
 	TimeoutMs     int      `json:"timeoutMs"`
 	Attempts      int      `json:"attempts"`
 	DirectRouting bool     `json:"directRouting"`
@@ -64,6 +65,11 @@ type request struct {
 
 	Adder      string `json:"adder"`
 	InProgress int    `json:"inProgress"`
+
+	PauseMs        integer `json:"pauseMs"`
+	ConflictPolicy string  `json:"conflictPolicy"`
+	DefaultTTLMs   integer `json:"defaultTtlMs"`
+	typed          typedArguments
 }
 
 // arguments holds the arguments of a single-key operation.

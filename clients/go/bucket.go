@@ -1,0 +1,335 @@
+package kindred
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
+)
+
+const (
+	// batchKeysMax is the server's limit on the keys in one batch.
+	batchKeysMax = 1000
+	// batchesInFlightMax limits the concurrent batches of one call to GetMany.
+	batchesInFlightMax = 4
+)
+
+// A Codec converts between the values of a [Bucket] and bytes. It must be safe for concurrent use.
+type Codec[T any] interface {
+	Encode(value T) ([]byte, error)
+	Decode(data []byte) (T, error)
+	// ContentType returns the [Value.ContentType] to store with each value.
+	ContentType() string
+}
+
+type jsonCodec[T any] struct{}
+
+func (jsonCodec[T]) Encode(value T) ([]byte, error) { return json.Marshal(value) }
+func (jsonCodec[T]) ContentType() string            { return "application/json" }
+
+func (jsonCodec[T]) Decode(data []byte) (value T, err error) {
+	err = json.Unmarshal(data, &value)
+	return value, err
+}
+
+// A Bucket reads and writes values of type T in one bucket or key group. It is safe for concurrent use.
+//
+// Every read merges a key's siblings with the resolver (see [Bucket.WithResolver]). If there is no resolver, the read
+// fails with a [*ConflictError], so a conflict is never mistaken for an absent key. Reads never write.
+type Bucket[T any] struct {
+	client *Client
+	name   string
+	codec  Codec[T]
+	merge  func(values []T) (T, error)
+}
+
+// NewBucket returns a handle that stores values as JSON. It does not contact the cluster or create the bucket; see
+// [Client.EnsureBucket].
+//
+//	carts := kindred.NewBucket[Cart](client, "carts").WithResolver(mergeCarts)
+func NewBucket[T any](client *Client, name string) *Bucket[T] {
+	return &Bucket[T]{client: client, name: name, codec: jsonCodec[T]{}}
+}
+
+// WithResolver returns a copy of b that merges siblings with the given function, such as [LastValue]. The function
+// receives at least one value, oldest first and without deletions. It must follow the rules for a [Resolver]. By
+// default, a Bucket uses the resolver that [WithResolver] set for the client.
+func (b *Bucket[T]) WithResolver(merge func(values []T) (T, error)) *Bucket[T] {
+	return &Bucket[T]{b.client, b.name, b.codec, merge}
+}
+
+// WithCodec returns a copy of b that uses codec instead of JSON.
+func (b *Bucket[T]) WithCodec(codec Codec[T]) *Bucket[T] {
+	return &Bucket[T]{b.client, b.name, codec, b.merge}
+}
+
+// Get reads a key. If the key is absent, found is false and value is the zero value.
+func (b *Bucket[T]) Get(ctx context.Context, key string, opts ...ReadOption) (value T, found bool, err error) {
+	state, err := b.client.Get(ctx, b.name, key, append(slices.Clip(opts), readAllVersions)...)
+	if err != nil {
+		return value, false, err
+	}
+	return b.resolve(key, state)
+}
+
+// GetMany reads any number of keys and returns their values in the same order, with nil for each absent key. If any key
+// fails, the whole call fails.
+func (b *Bucket[T]) GetMany(ctx context.Context, keys []string, opts ...ReadOption) ([]*T, error) {
+	opts = append(slices.Clip(opts), readAllVersions)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		states  = make([]GetResult, len(keys))
+		slots   = make(chan struct{}, batchesInFlightMax)
+		batches sync.WaitGroup
+		once    sync.Once
+		failed  error
+	)
+	for start := 0; start < len(keys); start += batchKeysMax {
+		batch := make([]Key, min(batchKeysMax, len(keys)-start))
+		for i := range batch {
+			batch[i] = Key{b.name, keys[start+i]}
+		}
+		slots <- struct{}{}
+		batches.Go(func() {
+			defer func() { <-slots }()
+			for item := range b.client.BatchGet(ctx, batch, opts...) {
+				if item.Err != nil {
+					once.Do(func() { failed = fmt.Errorf("key %q: %w", batch[item.Index].Key, item.Err) })
+					cancel()
+					return
+				}
+				states[start+item.Index] = item.Result
+			}
+		})
+	}
+	if batches.Wait(); failed != nil {
+		return nil, failed
+	}
+	values := make([]*T, len(keys))
+	for i, state := range states {
+		value, found, err := b.resolve(keys[i], state)
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			values[i] = &value
+		}
+	}
+	return values, nil
+}
+
+// Put overwrites a key's value and expiry. Pass [WithTTL] to make the value expire. To change a value without losing
+// concurrent writes, use [Bucket.Update].
+func (b *Bucket[T]) Put(ctx context.Context, key string, value T, opts ...PutOption) error {
+	encoded, err := b.encode(key, value)
+	if err != nil {
+		return err
+	}
+	_, err = b.client.Put(ctx, b.name, key, encoded, append([]PutOption{WithBlindWrite(Overwrite)}, opts...)...)
+	return err
+}
+
+// Delete deletes a key. Deleting an absent key is not an error.
+func (b *Bucket[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) error {
+	_, err := b.client.Delete(ctx, b.name, key, append([]DeleteOption{WithBlindWrite(Overwrite)}, opts...)...)
+	return err
+}
+
+// Update reads a key, stores the result of the change function, and returns the key's new value. The function may be
+// called more than once, and an error from it cancels the update. In a linearizable bucket, Update is a compare-and-set
+// loop. See [Client.Update] for other buckets.
+//
+// The key keeps its expiry, and a new key gets the bucket's TTL. To set the expiry instead, pass [WithTTL] or
+// [WithExpireTime].
+func (b *Bucket[T]) Update(
+	ctx context.Context, key string, change func(current T, found bool) (T, error), expiry ...ExpiryOption,
+) (T, error) {
+	var none, written T
+	u := b.client.newUpdate(Key{b.name, key}, func(stored *Value) (Change, error) {
+		current, found, err := b.decode(key, stored)
+		if err != nil {
+			return Keep(), err
+		}
+		if written, err = change(current, found); err != nil {
+			return Keep(), err
+		}
+		encoded, err := b.encode(key, written)
+		return Store(encoded), err
+	}, nil)
+	u.resolver, u.expiry, u.createsWithDefaultTTL = b.resolver(), WithKeptExpiry(), true
+	for _, opt := range expiry {
+		u.expiry = opt
+	}
+	result, err := u.run(ctx)
+	if err != nil {
+		return none, err
+	}
+	// The result includes any concurrent writes that the update merged.
+	value, found, err := b.decode(key, result.Value)
+	if err != nil {
+		return none, u.conflict(true, err)
+	}
+	if !found {
+		return written, nil // The key has already been deleted or has expired.
+	}
+	return value, nil
+}
+
+// A KeyValue is a key and its value.
+type KeyValue[T any] struct {
+	Key   string
+	Value T
+}
+
+// List yields the keys that start with prefix, and their values. See [Scan] for the order and the guarantees. If a value
+// can't be resolved or decoded, List yields its key with an error, and the loop may continue. Any other error is final.
+func (b *Bucket[T]) List(ctx context.Context, prefix string) iter.Seq2[KeyValue[T], error] {
+	return func(yield func(KeyValue[T], error) bool) {
+		for entry, err := range b.client.ScanValues(b.name, WithPrefix(prefix)).All(ctx) {
+			item, found := KeyValue[T]{Key: entry.Key}, false
+			if err == nil {
+				item.Value, found, err = b.resolve(entry.Key, entry.State)
+			}
+			if (found || err != nil) && !yield(item, err) {
+				return
+			}
+		}
+	}
+}
+
+// DeletePrefix deletes the keys that start with prefix, waits until they are deleted, and returns their number. The
+// prefix must not be empty; see [Bucket.DeleteAll].
+//
+// The deletion runs on a node and isn't atomic. If some keys remain, for example because they were written during the
+// deletion, DeletePrefix returns the count so far and an error. Only ctx limits the total time. With access control,
+// waiting for the deletion requires the inspect permission for the cluster.
+func (b *Bucket[T]) DeletePrefix(ctx context.Context, prefix string) (deleted uint64, err error) {
+	op := operation{name: "delete prefix", write: true, key: Key{Bucket: b.name}}
+	if prefix == "" {
+		return 0, invalidArgument(op, "prefix", "must not be empty; to delete every key, call DeleteAll")
+	}
+	keys := allKeys(b.name)
+	keys.Prefix = []byte(prefix)
+	return b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: keys})
+}
+
+// DeleteAll is like [Bucket.DeletePrefix], but deletes every key in the group, or every ungrouped key in the bucket.
+func (b *Bucket[T]) DeleteAll(ctx context.Context) (deleted uint64, err error) {
+	op := operation{name: "delete all", write: true, key: Key{Bucket: b.name}}
+	return b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: allKeys(b.name), WholeBucket: true})
+}
+
+// An EventKind identifies what an [Event] reports.
+type EventKind int
+
+const (
+	// EventPut reports a key's current value.
+	EventPut EventKind = iota + 1
+	// EventDelete reports that a key is absent.
+	EventDelete
+	// EventGap reports that the watch may have missed changes; see [Gap].
+	EventGap
+	// EventSynced reports that the watch has started, or has caught up after a gap; see [Synced].
+	EventSynced
+)
+
+// An Event is one event of [Bucket.Watch].
+type Event[T any] struct {
+	Kind EventKind
+	// Key is set for EventPut and EventDelete, and Value is set for EventPut.
+	Key   string
+	Value T
+	// Replayed has the same meaning as [KeyChange.Replayed].
+	Replayed bool
+}
+
+// Watch yields the changes to the keys that start with prefix, until the loop exits or ctx is done. See [Watch.All]. If
+// a value can't be resolved or decoded, Watch yields its key with an error, and the loop may continue. Any other error
+// is final.
+//
+// A node serves 100 watches of a prefix, but 1,000 watches of single keys. To watch one key, pass an empty prefix and
+// [WithKey].
+func (b *Bucket[T]) Watch(ctx context.Context, prefix string, opts ...WatchOption) iter.Seq2[Event[T], error] {
+	if prefix != "" {
+		opts = append([]WatchOption{WithPrefix(prefix)}, opts...)
+	}
+	return func(yield func(Event[T], error) bool) {
+		for raw, err := range b.client.Watch(b.name, opts...).All(ctx) {
+			var event Event[T]
+			switch raw := raw.(type) {
+			case *Gap:
+				event.Kind = EventGap
+			case *Synced:
+				event.Kind = EventSynced
+			case *KeyChange:
+				var found bool
+				event.Key, event.Replayed = raw.Key, raw.Replayed
+				if event.Value, found, err = b.resolve(raw.Key, raw.State); found {
+					event.Kind = EventPut
+				} else if err == nil {
+					event.Kind = EventDelete
+				}
+			}
+			if !yield(event, err) {
+				return
+			}
+		}
+	}
+}
+
+func (b *Bucket[T]) resolver() Resolver {
+	if b.merge != nil {
+		return mergeDecoded(b.codec, b.merge)
+	}
+	return b.client.options.resolvers[Key{Bucket: b.name}.bucketName()]
+}
+
+// resolve returns the value that a key's state represents.
+func (b *Bucket[T]) resolve(key string, state GetResult) (value T, found bool, err error) {
+	switch state := state.(type) {
+	case *Found:
+		return b.decode(key, &state.Value)
+	case *Conflict:
+		resolver := b.resolver()
+		if resolver == nil {
+			return value, false, &ConflictError{Key: Key{b.name, key}, Versions: state.Versions, Context: state.Context, read: true}
+		}
+		merged, err := resolver(state.Versions)
+		if err != nil {
+			return value, false, b.failure("resolve the siblings of", key, err)
+		}
+		return b.decode(key, merged)
+	case *Merged:
+		return value, false, b.failure("decode the CRDT in", key, ErrTypeMismatch)
+	default:
+		return value, false, nil
+	}
+}
+
+func (b *Bucket[T]) decode(key string, stored *Value) (value T, found bool, err error) {
+	if stored == nil {
+		return value, false, nil
+	}
+	decoded, err := b.codec.Decode(stored.Data)
+	if err != nil {
+		return value, false, b.failure("decode", key, err)
+	}
+	return decoded, true, nil
+}
+
+func (b *Bucket[T]) encode(key string, value T) (Value, error) {
+	data, err := b.codec.Encode(value)
+	if err != nil {
+		return Value{}, b.failure("encode the value for", key, err)
+	}
+	return Value{Data: data, ContentType: b.codec.ContentType()}, nil
+}
+
+func (b *Bucket[T]) failure(action, key string, err error) error {
+	return fmt.Errorf("kindred: cannot %s key %q in bucket %q: %w", action, key, Key{Bucket: b.name}.normal().Bucket, err)
+}

@@ -1,0 +1,97 @@
+package kindred
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
+)
+
+// reasonOperationRunning means that the node is busy with another range deletion.
+const reasonOperationRunning = Reason(kindredv1.ErrorReason_ERROR_REASON_OPERATION_RUNNING)
+
+// The client polls a range deletion at intervals that double from pollMin to pollMax.
+const (
+	pollMin = 5 * time.Millisecond
+	pollMax = 300 * time.Millisecond
+)
+
+// deleteRange runs a range deletion on one node and waits for it. It returns the number of keys deleted so far, even if
+// it fails.
+func (c *Client) deleteRange(ctx context.Context, op operation, request *kindredv1.StartDeleteRequest) (uint64, error) {
+	if err := op.invalidKey(); err != nil {
+		return 0, err
+	}
+	running, at, err := c.startDeletion(ctx, op, request)
+	if err != nil {
+		return 0, err
+	}
+	// unfinished returns the error for a deletion that has started, and so may have deleted any of its keys.
+	unfinished := func(code codes.Code, message string, cause error) (uint64, error) {
+		return running.GetCounters()["keys_deleted"], &Error{
+			Op: op.name, Code: code, Message: message, Outcome: OutcomeUnknown, Attempts: 1, Endpoint: at.address, cause: cause,
+		}
+	}
+	id := running.GetId()
+	get := func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (*kindredv1.GetOperationResponse, error) {
+		return kindredv1.NewOperationServiceClient(conn).GetOperation(ctx, &kindredv1.GetOperationRequest{Id: id}, to)
+	}
+	for delay := pollMin; running.GetState() == kindredv1.LongRunning_STATE_RUNNING; delay = min(2*delay, pollMax) {
+		_ = sleep(ctx, delay) // If ctx is done, the next call reports that.
+		response, err := invoke(ctx, c, operation{name: "get operation", at: at}, get)
+		if e, failed := errors.AsType[*Error](err); failed {
+			if ctx.Err() != nil && c.cancelOperation(context.WithoutCancel(ctx), at, id) == nil {
+				return unfinished(e.Code, "the deletion was stopped before it finished", ctx.Err())
+			}
+			return unfinished(e.Code, fmt.Sprintf("deletion %s may still be running on %s: %s", id, at.address, e.Message), err)
+		}
+		running = response.GetOperation()
+	}
+	switch left := running.GetCounters()["keys_left"]; {
+	case running.GetState() == kindredv1.LongRunning_STATE_CANCELLED:
+		return unfinished(codes.Canceled, "the deletion was canceled on the node", nil)
+	case running.GetState() != kindredv1.LongRunning_STATE_DONE:
+		return unfinished(cmp.Or(codes.Code(running.GetError().GetCode()), codes.Unknown), running.GetError().GetMessage(), nil)
+	case left > 0:
+		const format = "%d keys remain because they changed during the deletion or had too few available replicas; delete them again"
+		return unfinished(codes.Aborted, fmt.Sprintf(format, left), nil)
+	}
+	return running.GetCounters()["keys_deleted"], nil
+}
+
+// startDeletion starts a range deletion and returns the endpoint that runs it. A node runs one deletion at a time, so
+// startDeletion waits until a node is free.
+func (c *Client) startDeletion(
+	ctx context.Context, op operation, request *kindredv1.StartDeleteRequest,
+) (running *kindredv1.LongRunning, at *endpoint, err error) {
+	// A second deletion would run unobserved, and could delete keys that are written after this call returns.
+	op.atMostOnce = true
+	for delay := pollMin; ; delay = min(2*delay, pollMax) {
+		err := c.attempt(ctx, op, func(ctx context.Context, a *attempts) (bool, error) {
+			var to peer.Peer
+			response, err := kindredv1.NewOperationServiceClient(a.endpoint.conn).StartDelete(ctx, request, grpc.Peer(&to))
+			running, at = response.GetOperation(), a.endpoint
+			// An error with details is the node's own rejection, so the deletion didn't start.
+			return to.Addr != nil && failureOf(err, true).detail == nil, err
+		})
+		if !errors.Is(err, reasonError(reasonOperationRunning)) {
+			return running, at, err
+		}
+		_ = sleep(ctx, delay) // If ctx is done, the next attempt reports that.
+	}
+}
+
+func (c *Client) cancelOperation(ctx context.Context, at *endpoint, id string) error {
+	cancel := func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (any, error) {
+		return kindredv1.NewOperationServiceClient(conn).CancelOperation(ctx, &kindredv1.CancelOperationRequest{Id: id}, to)
+	}
+	_, err := invoke(ctx, c, operation{name: "cancel operation", at: at}, cancel)
+	return err
+}

@@ -1,0 +1,194 @@
+package kindred
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
+)
+
+// ConflictPolicy controls how a bucket handles concurrent writes to a key.
+type ConflictPolicy int32
+
+const (
+	// PolicySiblings keeps all concurrent versions until a client resolves them. This is the default.
+	PolicySiblings = ConflictPolicy(kindredv1.ConflictPolicy_CONFLICT_POLICY_SIBLINGS)
+	// PolicyLastWriteWins keeps the version with the latest timestamp and discards the others.
+	PolicyLastWriteWins = ConflictPolicy(kindredv1.ConflictPolicy_CONFLICT_POLICY_LAST_WRITE_WINS)
+	// PolicyLinearizable puts all writes to a key in one order, which allows conditional writes and locks.
+	PolicyLinearizable = ConflictPolicy(kindredv1.ConflictPolicy_CONFLICT_POLICY_LINEARIZABLE)
+)
+
+// String returns the name of the policy in the API, for example "LAST_WRITE_WINS".
+func (p ConflictPolicy) String() string {
+	return enumName("CONFLICT_POLICY_", kindredv1.ConflictPolicy(p))
+}
+
+// BucketSettings holds the settings for [Client.EnsureBucket]. A zero field selects the default for a new bucket, and
+// accepts any value in an existing bucket. docs/reference/configuration.md in the Kindred repository has the defaults.
+type BucketSettings struct {
+	ConflictPolicy ConflictPolicy
+	// DefaultTTL is the TTL of values that are written without one. It must be a whole number of milliseconds.
+	DefaultTTL time.Duration
+	// Replication is the number of replicas of each key.
+	Replication int
+	// ReadLevel, WriteLevel, Durability, Handoff and BlindWrite apply to requests that don't specify them.
+	ReadLevel, WriteLevel Consistency
+	Durability            Durability
+	Handoff               Handoff
+	BlindWrite            BlindWrite
+	// SiblingsWarn is the number of siblings at which nodes log a warning about a key, and SiblingsMax is the limit.
+	SiblingsWarn, SiblingsMax int
+	// ValueBytesMax limits the size of [Value.Data].
+	ValueBytesMax int
+}
+
+// named returns the nonzero settings, with the names and values that a configuration file uses.
+func (s BucketSettings) named() map[string]string {
+	settings := make(map[string]string)
+	for name, value := range map[string]any{
+		"conflict_policy": s.ConflictPolicy,
+		"ttl_ms":          strconv.FormatFloat(float64(s.DefaultTTL)/float64(time.Millisecond), 'f', -1, 64),
+		"replication":     s.Replication,
+		"read_level":      s.ReadLevel,
+		"write_level":     s.WriteLevel,
+		"durability":      s.Durability,
+		"handoff":         s.Handoff,
+		"blind_write":     s.BlindWrite,
+		"siblings_warn":   s.SiblingsWarn,
+		"siblings_max":    s.SiblingsMax,
+		"value_bytes_max": s.ValueBytesMax,
+	} {
+		if text := fmt.Sprint(value); text != "0" && text != "UNSPECIFIED" {
+			settings[name] = strings.ToLower(strings.ReplaceAll(text, "_", "-"))
+		}
+	}
+	return settings
+}
+
+// createAttemptsMax limits how often EnsureBucket retries while other changes to the cluster are winning the race.
+const createAttemptsMax = 10
+
+// EnsureBucket creates a bucket if it doesn't exist. Any number of processes can call it concurrently. When it returns,
+// the bucket is usable through every endpoint that is up. created is true if the cluster confirmed that this call
+// created the bucket.
+//
+// EnsureBucket never changes an existing bucket. It fails with [codes.FailedPrecondition] if the bucket's settings
+// differ from the nonzero fields of settings. Creating a bucket requires the administer permission.
+func (c *Client) EnsureBucket(ctx context.Context, name string, settings BucketSettings) (created bool, err error) {
+	op := operation{name: "ensure bucket", write: true, atMostOnce: true, key: Key{Bucket: name}}
+	if name == "" {
+		return false, invalidArgument(op, "name", "must not be empty")
+	}
+	if err := op.invalidKey(); err != nil {
+		return false, err
+	}
+	request := &kindredv1.CreateBucketRequest{Name: name, Settings: settings.named()}
+	// failed is the error of the last attempt to create the bucket, or of an earlier attempt that may still take effect.
+	var failed error
+	for tries := 1; ; tries++ {
+		existing, err := c.bucketSettings(ctx, name, nil)
+		if err == nil {
+			if err := settingsMismatch(op, request, existing.named()); err != nil {
+				return false, err
+			}
+			return false, c.awaitBucket(ctx, name)
+		}
+		if !errors.Is(err, ErrBucketUnknown) {
+			return false, errors.Join(err, failed)
+		}
+		if tries > createAttemptsMax {
+			return false, failed
+		}
+		_, err = invoke(ctx, c, op, func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (any, error) {
+			return kindredv1.NewClusterServiceClient(conn).CreateBucket(ctx, request, to)
+		})
+		switch status.Code(err) {
+		case codes.OK:
+			return true, c.awaitBucket(ctx, name)
+		case codes.FailedPrecondition, codes.Aborted, codes.Unavailable, codes.DeadlineExceeded:
+			// Another process may have created the bucket first, or this attempt may have succeeded after all.
+			if !errors.Is(failed, ErrOutcomeUnknown) {
+				failed = err
+			}
+			_ = sleep(ctx, backoff(tries)) // If ctx is done, the next lookup reports that.
+		default:
+			return false, errors.Join(err, failed)
+		}
+	}
+}
+
+func settingsMismatch(op operation, wanted *kindredv1.CreateBucketRequest, existing map[string]string) error {
+	var differences []string
+	for _, name := range slices.Sorted(maps.Keys(wanted.Settings)) {
+		if want := wanted.Settings[name]; existing[name] != want {
+			differences = append(differences, fmt.Sprintf("%s is %s instead of %s", name, cmp.Or(existing[name], "unset"), want))
+		}
+	}
+	if differences == nil {
+		return nil
+	}
+	message := fmt.Sprintf("bucket %q already exists, but %s. Request its current settings, or use another bucket",
+		wanted.Name, strings.Join(differences, ", and "))
+	return rejection(op, codes.FailedPrecondition, ReasonUnspecified, message, nil)
+}
+
+// awaitBucket waits until every endpoint that is up has the bucket. The server waits for that only on behalf of the call
+// that creates the bucket.
+func (c *Client) awaitBucket(ctx context.Context, name string) error {
+	all := c.endpoints.all
+	if c.routing != nil {
+		all = c.routing.all()
+	}
+	for _, e := range all {
+		deadline := time.Now().Add(c.options.timeout)
+		for tries := 1; rankOf(e.state()) < worstRank; tries++ {
+			_, err := c.bucketSettings(ctx, name, e)
+			if err != nil && cmp.Or(ctx.Err(), c.closedError()) != nil {
+				return err
+			}
+			// After any other error, the node isn't serving requests. It gets the bucket when it rejoins the cluster.
+			if !errors.Is(err, ErrBucketUnknown) {
+				break
+			}
+			if time.Now().After(deadline) {
+				return fmt.Errorf("kindred: bucket %q exists, but %s doesn't have it yet: %w", name, e.address, err)
+			}
+			_ = sleep(ctx, backoff(tries)) // If ctx is done, the next lookup reports that.
+		}
+	}
+	return nil
+}
+
+// bucketSettings reads a bucket's settings from the given endpoint, or from any endpoint if at is nil.
+func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) (BucketSettings, error) {
+	get := func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (*kindredv1.GetBucketResponse, error) {
+		return kindredv1.NewBucketServiceClient(conn).GetBucket(ctx, &kindredv1.GetBucketRequest{Name: name}, to)
+	}
+	response, err := invoke(ctx, c, operation{name: "get bucket", at: at}, get)
+	b := response.GetBucket()
+	return BucketSettings{
+		ConflictPolicy: ConflictPolicy(b.GetConflictPolicy()),
+		DefaultTTL:     b.GetDefaultTtl().AsDuration(),
+		Replication:    int(b.GetReplication()),
+		ReadLevel:      Consistency(b.GetDefaultRead()),
+		WriteLevel:     Consistency(b.GetDefaultWrite()),
+		Durability:     Durability(b.GetDefaultDurability()),
+		Handoff:        Handoff(b.GetDefaultHandoff()),
+		BlindWrite:     BlindWrite(b.GetDefaultBlindWrite()),
+		SiblingsWarn:   int(b.GetWarnSiblings()),
+		SiblingsMax:    int(b.GetMaxSiblings()),
+		ValueBytesMax:  int(b.GetMaxValueBytes()),
+	}, err
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	kindred "github.com/kindred-db/kindred/clients/go"
+)
+
+// typedArguments holds the fields of a "typed" request. Other requests use the same names for different types.
+type typedArguments struct {
+	Bucket   string   `json:"bucket"`
+	Method   string   `json:"method"`
+	Resolver string   `json:"resolver"`
+	Key      []byte   `json:"key"`
+	Keys     [][]byte `json:"keys"`
+	Prefix   []byte   `json:"prefix"`
+	Value    []string `json:"value"`
+	Add      string   `json:"add"`
+	TTLMs    *integer `json:"ttlMs"`
+}
+
+// parse decodes one line of standard input.
+func (r *request) parse(line []byte) error {
+	// Unmarshal fills in the fields that it can, so Op is set even if another field has the wrong type.
+	if err := json.Unmarshal(line, r); r.Op != "typed" {
+		return err
+	}
+	return json.Unmarshal(line, &r.typed)
+}
+
+func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, error) {
+	bucket := kindred.NewBucket[[]string](client, a.Bucket)
+	if a.Resolver == "union" {
+		bucket = bucket.WithResolver(func(sets [][]string) ([]string, error) {
+			return slices.Compact(slices.Sorted(slices.Values(slices.Concat(sets...)))), nil
+		})
+	}
+	key := string(a.Key)
+	switch a.Method {
+	case "get":
+		value, _, err := bucket.Get(ctx, key)
+		return object{"value": value}, err
+	case "getMany":
+		var keys []string
+		for _, key := range a.Keys {
+			keys = append(keys, string(key))
+		}
+		values, err := bucket.GetMany(ctx, keys)
+		return object{"values": values}, err
+	case "put":
+		var opts []kindred.PutOption
+		if a.TTLMs != nil {
+			opts = append(opts, kindred.WithTTL(milliseconds(*a.TTLMs)))
+		}
+		return object{}, bucket.Put(ctx, key, a.Value, opts...)
+	case "delete":
+		return object{}, bucket.Delete(ctx, key)
+	case "update":
+		value, err := bucket.Update(ctx, key, func(items []string, _ bool) ([]string, error) { return append(items, a.Add), nil })
+		return object{"value": value}, err
+	case "list":
+		entries := []object{}
+		for entry, err := range bucket.List(ctx, string(a.Prefix)) {
+			if err != nil {
+				return nil, err
+			}
+			entries = append(entries, object{"key": []byte(entry.Key), "value": entry.Value})
+		}
+		return object{"entries": entries}, nil
+	case "deletePrefix":
+		deleted, err := bucket.DeletePrefix(ctx, string(a.Prefix))
+		return object{"deleted": deleted}, err
+	}
+	return nil, fmt.Errorf("%w: typed method %q", errUnimplemented, a.Method)
+}
+
+func ensureBucket(ctx context.Context, client *kindred.Client, r *request) (_ any, err error) {
+	settings := kindred.BucketSettings{DefaultTTL: milliseconds(r.DefaultTTLMs)}
+	if r.ConflictPolicy != "" {
+		settings.ConflictPolicy, err = named(r.ConflictPolicy, kindred.PolicySiblings, kindred.PolicyLastWriteWins, kindred.PolicyLinearizable)
+		if err != nil {
+			return nil, err
+		}
+	}
+	created, err := client.EnsureBucket(ctx, r.Bucket, settings)
+	return object{"created": created}, err
+}
