@@ -89,17 +89,10 @@ export interface ChangeStep {
   readonly meanwhile: readonly Step[];
 }
 
-export type Step =
-  | OperationStep
-  | AwaitStep
-  | CancelStep
-  | NodeStep
-  | ProxyStep
-  | ScriptStep
-  | ReceivedStep
-  | LocateStep
-  | ContendStep
-  | ChangeStep;
+/** A step that each client runs for itself. The other steps control the cluster. */
+export type ClientStep = OperationStep | AwaitStep | CancelStep | ReceivedStep | LocateStep | ContendStep;
+
+export type Step = ClientStep | NodeStep | ProxyStep | ScriptStep | ChangeStep;
 
 interface CaseOfFile {
   readonly name: string;
@@ -107,6 +100,11 @@ interface CaseOfFile {
   readonly because?: string | undefined;
   /** Nodes that are down, and known to be down, when the case starts. */
   readonly down?: readonly NodeName[] | undefined;
+  /**
+   * Lets several clients share the case's restarts and membership changes: a step that controls the cluster runs once, and every
+   * other step runs for each client in turn. Don't use it if a step must follow another within a time limit.
+   */
+  readonly shared?: true | undefined;
   readonly steps: readonly Step[];
 }
 
@@ -227,6 +225,7 @@ const groupShape: z.ZodType<GroupOfFile> = z.strictObject({
         name: z.string(),
         because: z.string().optional(),
         down: z.array(nodeName).optional(),
+        shared: z.literal(true).optional(),
         steps: z.array(step).min(1),
       }),
     )

@@ -1,20 +1,9 @@
-/** Runs one case with one client, stopping at the first step that fails. */
+/** Runs one case with one or more clients. Each client stops at its first step that fails. */
 
-import type { Key } from '../../src/gen/kindred/v1/types.ts';
-import {
-  argumentsOf,
-  type Case,
-  type ChangeStep,
-  type ContendStep,
-  type LocateStep,
-  type OperationStep,
-  type Step,
-} from './case-file.ts';
-import { contend, contentionProblem } from './contention.ts';
-import { differences } from './matching.ts';
-import { type Json, type JsonObject, Variables } from './template.ts';
+import type { Case, ChangeStep, NodeStep, ProxyStep, ScriptStep, Step } from './case-file.ts';
+import { ClientRun } from './client-run.ts';
 import type { TestBed } from './test-bed.ts';
-import type { Response, Testee } from './testee.ts';
+import type { Testee } from './testee.ts';
 
 /** The result of a case. `problem` is undefined if it passed. */
 export interface CaseOutcome {
@@ -22,262 +11,106 @@ export interface CaseOutcome {
   readonly ms: number;
 }
 
-/** The timeout for `until` steps, which wait for events such as failure detection or expiry. */
-const untilMs = 15_000;
-const askAgainMs = 20;
-
-/** The client timeout unless a case sets one. It's long, so that a busy machine doesn't fail unrelated cases. */
-const timeoutMs = 15_000;
-
-/** Named objects, each opened by the operation of the same name. Later operations refer to the object instead of a client. */
-const namedKinds = ['session', 'pipeline', 'lock', 'scan', 'watch'];
-
 /** Clients may use their old routing tables for a second after a change, so a case continues for longer than that. */
 const afterChangeMs = 1_500;
+/** Membership changes yield to client load, so the clients pause to let the change progress. */
+const changePauseMs = 100;
 
-export async function runCase(testCase: Case, testee: Testee, bed: TestBed): Promise<CaseOutcome> {
+/** Returns one outcome for each testee, in order. */
+export async function runCase(
+  testCase: Case,
+  testees: readonly Testee[],
+  bed: TestBed,
+): Promise<readonly CaseOutcome[]> {
   try {
     // Cleanup after the previous case doesn't count toward this case's time.
     await bed.arrange(testCase.down ?? []);
   } catch (error) {
-    return { problem: `the cluster did not recover: ${(error as Error).message}\n${bed.logs(5)}`, ms: 0 };
+    const problem = `the cluster did not recover: ${(error as Error).message}\n${bed.logs(5)}`;
+    return testees.map(() => ({ problem, ms: 0 }));
   }
   const startedMs = performance.now();
-  const run = new CaseRun(testee, bed);
-  let problem: string | undefined;
-  for (const [index, step] of testCase.steps.entries()) {
-    problem = await run.step(step).catch((error: Error) => error.message);
-    if (problem !== undefined) {
-      problem = `step ${index + 1}, ${nameOf(step)}: ${problem}`;
-      break;
-    }
-  }
-  problem ??= run.unfinished();
-  await run.end();
-  return { problem, ms: performance.now() - startedMs };
+  const run = new CaseRun(testees, bed);
+  for (const [index, step] of testCase.steps.entries())
+    await run.step(step, `step ${index + 1}, ${nameOf(step)}`);
+  const problems = await run.end();
+  return problems.map((problem) => ({ problem, ms: performance.now() - startedMs }));
 }
-
-let runs = 0;
 
 class CaseRun {
-  readonly #testee: Testee;
   readonly #bed: TestBed;
-  /** Makes the names of keys, clients, sessions, pipelines and locks unique to this case. */
-  readonly #prefix = `${process.pid}.${++runs}/`;
-  readonly #variables: Variables = new Variables(this.#prefix);
-  readonly #clients = new Set<string>();
-  readonly #begun = new Map<string, { readonly id: number; readonly answer: Promise<Response> }>();
+  readonly #clients: readonly ClientRun[];
+  readonly #problems = new Map<ClientRun, string>();
 
-  constructor(testee: Testee, bed: TestBed) {
-    this.#testee = testee;
+  constructor(testees: readonly Testee[], bed: TestBed) {
     this.#bed = bed;
-    for (const name of bed.names) this.#variables.set(name, bed.endpoint(name));
-    this.#variables.set('newBucket', `new-${runs}`);
+    this.#clients = testees.map((testee) => new ClientRun(testee, bed));
   }
 
-  /** Runs a step, and returns a description of the failure, if any. */
-  async step(step: Step): Promise<string | undefined> {
-    if ('op' in step) return await this.#operation(step);
-    if ('node' in step) {
-      await this.#bed.change(step.node, step.do);
-      return undefined;
-    }
-    if ('proxy' in step) {
-      const targets = step.proxy === 'all' ? this.#bed.names : [step.proxy];
-      for (const name of targets) {
-        const proxy = this.#bed.proxy(name);
-        if (step.do === 'stall') proxy.stall(step.direction ?? 'answers', step.afterBytes);
-        else if (step.do === 'delay') proxy.delay(step.direction ?? 'answers', step.ms ?? 0);
-        else await proxy[step.do]();
+  /** Runs a step for the clients that haven't failed. `where` names the step in the description of a failure. */
+  async step(step: Step, where: string): Promise<void> {
+    if (this.#passing.length === 0) return;
+    if ('change' in step) {
+      await this.#change(step, where);
+    } else if ('node' in step || 'proxy' in step || 'script' in step) {
+      await this.#control(step).catch((error: Error) => this.#failAll(`${where}: ${error.message}`));
+    } else {
+      // The clients take turns, so that sharing a case doesn't increase the load on the cluster.
+      for (const client of this.#passing) {
+        const problem = await client.step(step).catch((error: Error) => error.message);
+        if (problem !== undefined) this.#problems.set(client, `${where}: ${problem}`);
       }
-      return undefined;
-    }
-    if ('script' in step) {
-      this.#bed.scripted.follow(step.script);
-      return undefined;
-    }
-    if ('received' in step) {
-      return differences(this.#variables.fill(step.received), this.#bed.scripted.received, 'received')[0];
-    }
-    if ('locate' in step) return await this.#locate(step);
-    if ('contend' in step) return await this.#contend(step);
-    if ('change' in step) return await this.#change(step);
-    const begun = this.#begun.get('cancel' in step ? step.cancel : step.await);
-    if (begun === undefined) return 'no operation with this name is in progress';
-    if ('cancel' in step) {
-      const response = await this.#testee.ask({ op: 'cancel', of: begun.id });
-      return differences({ ok: {} }, response as JsonObject)[0];
-    }
-    this.#begun.delete(step.await);
-    return this.#check(step, await begun.answer);
-  }
-
-  /** Reports an operation that was never awaited, which is a mistake in the case. */
-  unfinished(): string | undefined {
-    const [name] = this.#begun.keys();
-    return name === undefined ? undefined : `"${name}" was never awaited`;
-  }
-
-  /** Closes the clients that the case opened. */
-  async end(): Promise<void> {
-    for (const client of this.#clients) {
-      await this.#testee.ask({ op: 'close', client }).catch(() => undefined);
-    }
-    await Promise.allSettled([...this.#begun.values()].map(({ answer: response }) => response));
-  }
-
-  async #operation({ times = 1, ...step }: OperationStep): Promise<string | undefined> {
-    for (let left = times; left > 1; left--) {
-      const problem = await this.#operation(step);
-      if (problem !== undefined) return problem;
-    }
-    const asked = await this.#named(argumentsOf(step));
-    if (step.as !== undefined) {
-      const id = this.#testee.nextId;
-      const response = this.#testee.ask(asked);
-      // The `await` step reports any failure.
-      response.catch(() => undefined);
-      this.#begun.set(step.as, { id, answer: response });
-      return undefined;
-    }
-    const deadlineMs = performance.now() + untilMs;
-    for (;;) {
-      const response = await this.#testee.ask(asked);
-      const problem = this.#check(step, response);
-      if (problem === undefined || step.until === undefined || performance.now() > deadlineMs) return problem;
-      if ('error' in response && response.error['code'] === 'UNIMPLEMENTED') return problem;
-      await new Promise((resolve) => setTimeout(resolve, askAgainMs));
     }
   }
 
-  async #locate({ locate, save }: LocateStep): Promise<string | undefined> {
-    const keys = this.#variables.fill(withBuckets(locate)) as readonly { bucket: string; key: string }[];
-    const { topology } = this.#bed.node('n1');
-    const places = await Promise.all(
-      keys.map(({ bucket, key }) => topology.locate({ key: wireKey(bucket, Buffer.from(key, 'base64')) })),
-    );
-    const primaries = places.map(({ replicas }) =>
-      replicas.filter(({ home: replica }) => replica).map(({ nodeId }) => nodeId),
-    );
-    const tokens = places.map(({ token }) => token);
-    const topologyEpoch = String(places[0]?.topologyEpoch);
-    return this.#check({ save }, { ok: { homes: primaries, tokens, topologyEpoch } });
+  /** Closes the connections, and returns each client's failure, if any. */
+  async end(): Promise<readonly (string | undefined)[]> {
+    const problems = this.#clients.map((client) => this.#problems.get(client) ?? client.unfinished());
+    for (const client of this.#clients) await client.end();
+    return problems;
   }
 
-  async #contend(step: ContendStep): Promise<string | undefined> {
-    const { key } = this.#variables.fill({ key: step.contend }) as { readonly key: string };
-    const result = await contend(
-      {
-        bucket: step.bucket ?? 'default',
-        key,
-        ask: (operation) => this.#testee.ask(operation),
-        endpoints: this.#bed.names.map((name) => this.#bed.endpoint(name)),
-        prefix: this.#prefix,
-        timeoutMs,
-      },
-      step,
-    );
-    return contentionProblem(result);
+  get #passing(): readonly ClientRun[] {
+    return this.#clients.filter((client) => !this.#problems.has(client));
   }
 
-  async #change({ change, meanwhile }: ChangeStep): Promise<string | undefined> {
+  #failAll(problem: string): void {
+    for (const client of this.#passing) this.#problems.set(client, problem);
+  }
+
+  async #control(step: NodeStep | ProxyStep | ScriptStep): Promise<void> {
+    if ('node' in step) return await this.#bed.change(step.node, step.do);
+    if ('script' in step) return this.#bed.scripted.follow(step.script);
+    for (const name of step.proxy === 'all' ? this.#bed.names : [step.proxy]) {
+      const proxy = this.#bed.proxy(name);
+      if (step.do === 'stall') proxy.stall(step.direction ?? 'answers', step.afterBytes);
+      else if (step.do === 'delay') proxy.delay(step.direction ?? 'answers', step.ms ?? 0);
+      else await proxy[step.do]();
+    }
+  }
+
+  async #change({ change, meanwhile }: ChangeStep, where: string): Promise<void> {
     let endedMs = Number.POSITIVE_INFINITY;
-    const changed = this.#bed.changeMembers(change).then(
-      () => undefined,
-      (error: Error) => `the membership change did not finish: ${error.message}`,
-    );
-    void changed.then(() => {
-      endedMs = performance.now();
-    });
+    const changed = this.#bed
+      .changeMembers(change)
+      .catch((error: Error) =>
+        this.#failAll(`${where}: the membership change did not finish: ${error.message}`),
+      )
+      .finally(() => {
+        endedMs = performance.now();
+      });
     for (let round = 0; performance.now() < endedMs + afterChangeMs; round++) {
-      this.#variables.set('round', round);
+      // The test bed finishes the change before the next case.
+      if (this.#passing.length === 0) return;
+      for (const client of this.#clients) client.setRound(round);
       for (const step of meanwhile) {
-        const problem = await this.step(step).catch((error: Error) => error.message);
-        if (problem === undefined) continue;
         const when = endedMs === Number.POSITIVE_INFINITY ? 'during the change' : 'after the change';
-        return `${nameOf(step)} ${when}, in round ${round}: ${problem}`;
+        await this.step(step, `${where}: ${nameOf(step)} ${when}, in round ${round}`);
       }
-      // Membership changes yield to client load, so pause to let the change progress.
-      await new Promise((resolve) => setTimeout(resolve, askAgainMs));
+      await new Promise((resolve) => setTimeout(resolve, changePauseMs * this.#clients.length));
     }
-    return await changed;
+    await changed;
   }
-
-  #check(
-    { expect = { ok: {} }, save = {} }: Pick<OperationStep, 'expect' | 'save'>,
-    response: Response,
-  ): string | undefined {
-    if ('ok' in expect && 'error' in response) return `failed: ${brief(response.error)}`;
-    const found = differences(this.#variables.fill(expect as Json), response as JsonObject);
-    if (found.length > 0) return found.slice(0, 3).join('; ');
-    for (const [name, path] of Object.entries(save)) {
-      const value = at(response as JsonObject, path);
-      if (value === undefined) return `the response has no ${path}: ${brief(response as JsonObject)}`;
-      this.#variables.set(name, value);
-    }
-    return undefined;
-  }
-
-  /** Fills in the case's names and variables, and connects the operation's client if necessary. */
-  async #named(template: JsonObject): Promise<JsonObject> {
-    const filled = this.#variables.fill(withBuckets(template)) as Record<string, Json>;
-    for (const field of namedKinds) {
-      if (typeof filled[field] === 'string') filled[field] = this.#prefix + filled[field];
-    }
-    const { op } = filled;
-    const owner = namedKinds.find((field) => field in filled);
-    if (owner !== undefined && owner !== op) return filled;
-    const client = `${this.#prefix}${filled['client'] ?? 'main'}`;
-    filled['client'] = client;
-    if (op === 'connect') {
-      filled['timeoutMs'] ??= timeoutMs;
-      const endpoints = (filled['endpoints'] ?? this.#bed.names) as readonly string[];
-      if (!('url' in filled)) filled['endpoints'] = endpoints.map((name) => this.#bed.endpoint(name));
-      this.#clients.add(client);
-    } else if (!this.#clients.has(client)) {
-      this.#clients.add(client);
-      const endpoints = this.#bed.names.map((name) => this.#bed.endpoint(name));
-      const response = await this.#testee.ask({ op: 'connect', client, endpoints, timeoutMs });
-      if ('error' in response) throw new Error(`cannot connect: ${JSON.stringify(response.error)}`);
-    }
-    return filled;
-  }
-}
-
-const briefLength = 400;
-
-function brief(response: JsonObject): string {
-  const text = JSON.stringify(response);
-  return text.length <= briefLength ? text : `${text.slice(0, briefLength)}...`;
-}
-
-/** As in all clients, `bucket/group` names a key group. */
-function wireKey(name: string, key: Buffer): Key {
-  const [bucket = '', ...group] = name.split('/');
-  if (group.length === 0) return { bucket, key };
-  return { bucket, key: Buffer.alloc(0), group: Buffer.from(group.join('/')), groupKey: key };
-}
-
-/** Sets the bucket to `default` wherever a key has none. */
-function withBuckets(value: Json): Json {
-  if (Array.isArray(value)) return value.map(withBuckets);
-  if (value === null || typeof value !== 'object') return value;
-  const object = Object.fromEntries(Object.entries(value).map(([name, each]) => [name, withBuckets(each)]));
-  return 'key' in object && !('bucket' in object) ? { bucket: 'default', ...object } : object;
-}
-
-/** Returns the value at a path such as `ok.versions[0].dot`. `[*]` selects every item of a list. */
-function at(response: JsonObject, path: string): Json | undefined {
-  const names = path.split(/[.[\]]+/).filter((part) => part !== '');
-  return below(response, names);
-}
-
-function below(value: Json | undefined, [name, ...rest]: readonly string[]): Json | undefined {
-  if (name === undefined || value === undefined) return value;
-  if (value === null || typeof value !== 'object') return undefined;
-  if (name !== '*') return below((value as JsonObject)[name], rest);
-  const items = (value as readonly Json[]).map((item) => below(item, rest));
-  return items.every((item) => item !== undefined) ? items : undefined;
 }
 
 function nameOf(step: Step): string {

@@ -4,60 +4,49 @@
  */
 
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { type Group, loadGroups } from './case-file.ts';
+import { type Case, loadGroups } from './case-file.ts';
 import { type Language, languages } from './languages.ts';
 import { failureText } from './report.ts';
 import { runGenericTools } from './strangers.ts';
-import { runClient } from './suite.ts';
+import { runClients } from './suite.ts';
 import { TestBed } from './test-bed.ts';
 
 const isRequired = process.env['CONFORMANCE_CLIENTS'] === 'all';
-const groups = loadGroups();
+const all = loadGroups().flatMap(({ cases }) => cases);
+const basics = all.filter(({ group }) => group === 'basics');
+const shared = all.filter((each) => each.shared);
+const separate = all.filter((each) => !each.shared);
 
-const basics = groups.filter(({ group }) => group === 'basics');
+/** TypeScript runs the whole suite over TLS, and the other clients run it in plaintext. */
+const others = languages.filter((language) => language !== 'typescript');
+/** The whole suite takes one or two minutes per client, and much longer on a busy machine. */
+const slow = { tags: 'slow', timeout: 900_000 };
 
-/** Runs the groups with one client. Calls `skip` if its toolchain is missing, unless every client is required. */
-async function play(
-  language: Language,
-  bed: TestBed,
-  cases: readonly Group[],
-  skip: (why: string) => void,
-): Promise<void> {
-  const result = await runClient(language, bed, { groups: cases, onCase: () => undefined });
-  if ('why' in result) {
-    if (isRequired || language === 'typescript') expect.fail(result.why);
-    process.stderr.write(`conformance left out ${language}: ${result.why}\n`);
-    skip(result.why);
-    return;
-  }
-  expect(failureText([result], [])).toBe('');
+/** Each cluster runs only during its own block of tests, because even idle nodes use CPU time. */
+let bed: TestBed;
+
+function useBed(isSecure: boolean): void {
+  beforeAll(async () => {
+    bed = await TestBed.start([], isSecure);
+  });
+  afterAll(() => bed[Symbol.asyncDispose]());
 }
 
-describe('conformance', () => {
-  let bed: TestBed;
-  let secured: TestBed;
+/** Runs the cases. Calls `skip` if no client's toolchain is installed, unless every client is required. */
+async function play(clients: readonly Language[], cases: readonly Case[], skip: () => void): Promise<void> {
+  const { results, leftOut } = await runClients(clients, bed, cases);
+  const required = leftOut.filter(({ client }) => isRequired || client === 'typescript');
+  expect(failureText(results, required)).toBe('');
+  process.stderr.write(failureText([], leftOut));
+  if (results.length === 0) skip();
+}
 
-  beforeAll(async () => {
-    bed = await TestBed.start();
-    secured = await TestBed.start([], true);
-  });
+describe('in plaintext', () => {
+  useBed(false);
 
-  afterAll(async () => {
-    await bed[Symbol.asyncDispose]();
-    await secured[Symbol.asyncDispose]();
-  });
-
-  test('typescript, the basics', ({ skip }) => play('typescript', bed, basics, skip));
-  test('typescript, the basics, over TLS', ({ skip }) => play('typescript', secured, basics, skip));
-
-  // The whole suite takes one or two minutes per client, and much longer on a busy machine. One client runs it over TLS.
-  const others = languages.filter((language) => language !== 'typescript');
-  const slow = { tags: 'slow', timeout: 900_000 };
-  test('typescript, over TLS', slow, ({ skip }) => play('typescript', secured, groups, skip));
-  test.for(others)('%s', slow, (language, { skip }) => play(language, bed, groups, skip));
-  test.for(others)('%s, the basics, over TLS', slow, (language, { skip }) =>
-    play(language, secured, basics, skip),
-  );
+  test('typescript, the basics', ({ skip }) => play(['typescript'], basics, skip));
+  test.for(others)('%s', slow, (language, { skip }) => play([language], separate, skip));
+  test('the cases that the clients share', slow, ({ skip }) => play(others, shared, skip));
 
   test('generic gRPC tools can call a node through reflection', { tags: 'slow' }, async () => {
     const results = await runGenericTools(bed);
@@ -69,4 +58,12 @@ describe('conformance', () => {
     );
     expect(wrong).toEqual([]);
   });
+});
+
+describe('over TLS', () => {
+  useBed(true);
+
+  test('typescript, the basics', ({ skip }) => play(['typescript'], basics, skip));
+  test.for(others)('%s, the basics', slow, (language, { skip }) => play([language], basics, skip));
+  test('typescript', slow, ({ skip }) => play(['typescript'], all, skip));
 });

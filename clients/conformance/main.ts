@@ -26,12 +26,11 @@ import {
   type ClientResult,
   failuresOf,
   failureText,
-  type LeftOut,
   markdownSummary,
   terminalTable,
 } from './report.ts';
 import { runGenericTools } from './strangers.ts';
-import { groupsWith, runClient, startTestee } from './suite.ts';
+import { groupsWith, runClients, startTestee } from './suite.ts';
 import type { JsonObject } from './template.ts';
 import { TestBed } from './test-bed.ts';
 import type { Response } from './testee.ts';
@@ -73,13 +72,8 @@ function notify(client: Language, { status, title, ms }: CaseResult): void {
 
 async function conform(groups: readonly Group[]): Promise<boolean> {
   await using bed = await TestBed.start([], options.secure);
-  const results: ClientResult[] = [];
-  const leftOut: LeftOut[] = [];
-  for (const client of chosenClients()) {
-    const result = await runClient(client, bed, { groups, onCase: notify });
-    if ('why' in result) leftOut.push(result);
-    else results.push(result);
-  }
+  const cases = groups.flatMap((group) => group.cases);
+  const { results, leftOut } = await runClients(chosenClients(), bed, cases, notify);
   if (options.json) process.stdout.write(`${JSON.stringify({ clients: results, leftOut }, null, 2)}\n`);
   else if (results.length > 0) say(`${terminalTable(results, groups)}\n`);
   say(failureText(results, leftOut));

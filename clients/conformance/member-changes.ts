@@ -9,8 +9,8 @@ import {
   ClusterServiceDefinition,
   MemberState,
 } from '../../src/gen/kindred/v1/cluster.ts';
+import { program } from '../../test/support/clusters/program.ts';
 import { RealNode, until } from '../../test/support/clusters/real-cluster.ts';
-import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 
 export interface Change {
@@ -114,7 +114,7 @@ export class MemberChanges {
     const command = [
       process.execPath,
       ...this.#nodeFlags,
-      join(root, 'src/main.ts'),
+      program,
       'server',
       '--exit-with-parent',
       ...['--join', `127.0.0.1:${this.#asked.ports.peer}`],

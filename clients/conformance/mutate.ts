@@ -1,7 +1,6 @@
-/** Preloaded into a node to plant a bug in the server: `node --import './clients/conformance/mutate.ts?name=NAME'`. */
+/** Preloaded into a node to plant bugs in the server: `node --import './clients/conformance/mutate.ts?name=ONE&name=ANOTHER'`. */
 
 import { applyVersion } from '../../test/simulation/broken/apply-version.ts';
 import { mutationOf } from './mutations.ts';
 
-const name = new URL(import.meta.url).searchParams.get('name');
-if (name !== null) applyVersion(mutationOf(name));
+for (const name of new URL(import.meta.url).searchParams.getAll('name')) applyVersion(mutationOf(name));

@@ -1,12 +1,12 @@
-/** Runs the suite against servers with planted bugs. Each bug must make a case fail. */
+/** Runs cases against servers with planted bugs. Each bug must make its case fail with the expected symptom. */
 
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import type { Group } from './case-file.ts';
+import { type Case, type Group, titleOf } from './case-file.ts';
 import type { Language } from './languages.ts';
 import type { Mutation } from './mutations.ts';
-import { failuresOf } from './report.ts';
-import { runClient } from './suite.ts';
+import type { CaseResult } from './report.ts';
+import { runClients } from './suite.ts';
 import { TestBed } from './test-bed.ts';
 
 /** Uses the first available client. Returns true if the suite caught every mutation. */
@@ -17,36 +17,49 @@ export async function huntMutations(
   say: (line: string) => void,
 ): Promise<boolean> {
   let found = 0;
-  for (const mutation of chosen) {
-    const failures = await hunt(mutation, groups, clients);
-    if (failures === undefined) {
+  for (const number of new Set(chosen.map(({ batch }) => batch))) {
+    const batch = chosen.filter((mutation) => mutation.batch === number);
+    const results = await hunt(batch, groups, clients);
+    if (results === undefined) {
       say('no client can run on this machine\n');
       return false;
     }
-    if (failures.length > 0) found++;
-    say(`${failures.length > 0 ? 'found' : 'MISSED'} ${mutation.name}: ${mutation.bug}\n`);
-    for (const { title, problem } of failures) say(`  ${title}: ${problem?.split('\n')[0]}\n`);
+    for (const { name, bug, caughtBy, symptom } of batch) {
+      const { title, problem } = results.find((each) => each.title.startsWith(caughtBy)) as CaseResult;
+      const isFound = problem !== undefined && symptom.test(problem);
+      if (isFound) found++;
+      say(
+        `${isFound ? 'found' : 'MISSED'} ${name}: ${bug}\n  ${title}: ${problem?.split('\n')[0] ?? 'passed'}\n`,
+      );
+      if (!isFound) say(`  expected a failure that matches ${symptom}\n`);
+    }
   }
   say(`${found} of ${chosen.length} mutations make the suite fail\n`);
   return found === chosen.length;
 }
 
+/** Returns the case that must catch the mutation. Throws unless exactly one case matches. */
+export function caseOf({ name, caughtBy }: Mutation, groups: readonly Group[]): Case {
+  const matching = groups.flatMap(({ cases }) => cases).filter((each) => titleOf(each).startsWith(caughtBy));
+  if (matching.length !== 1)
+    throw new Error(`${name}: ${matching.length} titles start with "${caughtBy}", expected 1`);
+  return matching[0] as Case;
+}
+
+/** Runs the mutations' cases in the order of the suite. */
 async function hunt(
-  mutation: Mutation,
+  batch: readonly Mutation[],
   groups: readonly Group[],
   clients: readonly Language[],
-): Promise<ReturnType<typeof failuresOf> | undefined> {
+): Promise<readonly CaseResult[] | undefined> {
   const module = pathToFileURL(join(import.meta.dirname, 'mutate.ts'));
-  module.searchParams.set('name', mutation.name);
+  for (const { name } of batch) module.searchParams.append('name', name);
+  const catching = batch.map((mutation) => caseOf(mutation, groups));
+  const cases = groups.flatMap((group) => group.cases).filter((each) => catching.includes(each));
   await using bed = await TestBed.start(['--import', module.href]);
-  const own = groups.filter(({ group }) => mutation.groups.includes(group));
   for (const client of clients) {
-    const result = await runClient(client, bed, {
-      groups: own,
-      onCase: () => undefined,
-      stopsAtFailure: true,
-    });
-    if (!('why' in result)) return failuresOf(result);
+    const [result] = (await runClients([client], bed, cases)).results;
+    if (result !== undefined) return result.cases;
   }
   return undefined;
 }

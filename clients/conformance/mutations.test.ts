@@ -6,18 +6,19 @@ import { expect, test } from 'vitest';
 import { filesOf, patchedSource } from '../../test/simulation/broken/broken-version.ts';
 import { root } from '../../tools/command.ts';
 import { loadGroups } from './case-file.ts';
+import { caseOf } from './mutation-hunt.ts';
 import { mutationOf, mutations } from './mutations.ts';
 
+const groups = loadGroups();
+
 test.for(mutations.map((mutation) => [mutation.name, mutation] as const))(
-  '%s changes the server and names existing groups',
+  '%s changes the server and names one case',
   ([, mutation]) => {
     for (const file of filesOf(mutation)) {
       const source = readFileSync(join(root, file), 'utf8');
       expect(patchedSource(mutation, file, source)).not.toBe(source);
     }
-    const names = loadGroups().map(({ group }) => group);
-    expect(mutation.groups.length).toBeGreaterThan(0);
-    for (const group of mutation.groups) expect(names).toContain(group);
+    expect(() => caseOf(mutation, groups)).not.toThrow();
   },
 );
 

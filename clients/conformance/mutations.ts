@@ -1,13 +1,17 @@
 /**
  * Mutations test whether the conformance suite detects server bugs. Each one patches the server's source as Node loads it
- * (mutate.ts), to introduce one client-visible bug. At least one case in the mutation's groups must fail.
+ * (mutate.ts), to introduce one client-visible bug. The mutation's case must then fail with the expected symptom.
  */
 
 import type { BrokenVersion } from '../../test/simulation/broken/broken-version.ts';
 
 export interface Mutation extends BrokenVersion {
-  /** The groups of cases to run. */
-  readonly groups: readonly string[];
+  /** The mutations of a batch are planted in the same cluster, so none of them may cause or hide another one's symptom. */
+  readonly batch: number;
+  /** The start of the title of the case that must fail. */
+  readonly caughtBy: string;
+  /** Matches the description of that failure. */
+  readonly symptom: RegExp;
 }
 
 const contextToken = 'src/core/causality/record-codec.ts';
@@ -19,7 +23,9 @@ export const mutations: readonly Mutation[] = [
     name: 'wrong-code',
     bug: 'an existing key is rejected with ALREADY_EXISTS instead of FAILED_PRECONDITION',
     repeats: 'servers that choose a status code by its name instead of by their documentation',
-    groups: ['blind modes'],
+    batch: 1,
+    caughtBy: 'blind modes: REJECT fails if the key has a value',
+    symptom: /code is "ALREADY_EXISTS"/,
     patches: [
       {
         file: 'src/grpc-server/failure-status.ts',
@@ -32,7 +38,9 @@ export const mutations: readonly Mutation[] = [
     name: 'detail-missing',
     bug: 'failed unary calls have no ErrorDetail',
     repeats: 'proxies that drop the trailer grpc-status-details-bin',
-    groups: ['errors', 'limits'],
+    batch: 2,
+    caughtBy: 'errors: an unknown bucket',
+    symptom: /hasDetail is false/,
     patches: [
       {
         file: status,
@@ -45,7 +53,9 @@ export const mutations: readonly Mutation[] = [
     name: 'context-dropped',
     bug: 'a read returns no context',
     repeats: 'stores whose clients overwrite what they have not read',
-    groups: ['siblings'],
+    batch: 3,
+    caughtBy: 'basics: a key that was never written',
+    symptom: /answer\.ok\.context is ""/,
     patches: [
       {
         file: contextToken,
@@ -59,7 +69,9 @@ export const mutations: readonly Mutation[] = [
     name: 'context-of-any-key',
     bug: 'contexts are not bound to their key',
     repeats: 'Riak before vector clocks were bound to anything',
-    groups: ['siblings', 'errors'],
+    batch: 1,
+    caughtBy: 'siblings: a context from another key',
+    symptom: /put: answer has no error/,
     patches: [
       {
         file: contextToken,
@@ -72,7 +84,9 @@ export const mutations: readonly Mutation[] = [
     name: 'context-ignored',
     bug: 'a put with a context is executed as a blind write',
     repeats: 'lost updates in stores that default to last-write-wins',
-    groups: ['siblings'],
+    batch: 2,
+    caughtBy: 'siblings: two puts with one context',
+    symptom: /versionsHeld is 1, expected 2/,
     patches: [
       {
         file: requestChoices,
@@ -85,7 +99,9 @@ export const mutations: readonly Mutation[] = [
     name: 'request-id-ignored',
     bug: 'a retried write is applied twice',
     repeats: 'every counter that was incremented twice',
-    groups: ['request ids'],
+    batch: 2,
+    caughtBy: 'request ids: the same write sent twice',
+    symptom: /put: answer\.ok\.dot\./,
     patches: [
       {
         file: requestChoices,
@@ -98,7 +114,9 @@ export const mutations: readonly Mutation[] = [
     name: 'min-context-ignored',
     bug: 'a read returns an older state than the client has seen',
     repeats: 'stale reads in sessions that are not enforced',
-    groups: ['sessions'],
+    batch: 1,
+    caughtBy: 'sessions: an explicit min_context',
+    symptom: /state is "ABSENT", expected "FOUND"/,
     patches: [
       {
         file: 'src/api/key-value/operation.ts',
@@ -111,7 +129,9 @@ export const mutations: readonly Mutation[] = [
     name: 'versions-held-always-1',
     bug: 'a concurrent write reports that it has no siblings',
     repeats: 'updates that leave concurrent writes unmerged',
-    groups: ['siblings', 'blind modes'],
+    batch: 3,
+    caughtBy: 'blind modes: ADD_SIBLING supersedes nothing',
+    symptom: /versionsHeld is 1, expected 2/,
     patches: [
       {
         file: 'src/core/causality/record.ts',
@@ -124,7 +144,9 @@ export const mutations: readonly Mutation[] = [
     name: 'outcome-not-applied',
     bug: 'a write that may have been applied is reported as not applied',
     repeats: 'a common Jepsen finding: reported failures that actually succeeded',
-    groups: ['cancellation'],
+    batch: 1,
+    caughtBy: 'cancellation: if the replicas are unresponsive',
+    symptom: /outcome is "NOT_APPLIED", expected "UNKNOWN"/,
     patches: [
       {
         file: status,
@@ -137,7 +159,9 @@ export const mutations: readonly Mutation[] = [
     name: 'deletions-hidden',
     bug: 'a deletion that is concurrent with a value is not returned as a sibling',
     repeats: 'deleted items that come back in the cart',
-    groups: ['siblings'],
+    batch: 1,
+    caughtBy: 'siblings: a value survives a concurrent deletion',
+    symptom: /versions is .*, expected 2 items/,
     patches: [
       {
         file: 'src/api/key-value/read-response.ts',
@@ -151,7 +175,9 @@ export const mutations: readonly Mutation[] = [
     name: 'update-counted-again',
     bug: 'a retried counter update is applied twice',
     repeats: 'counters that cannot be retried, as in Cassandra',
-    groups: ['data types'],
+    batch: 1,
+    caughtBy: 'data types: a change whose responses are lost',
+    symptom: /value is "\d+", expected "3"/,
     patches: [
       {
         file: 'src/core/causality/coordinated-update.ts',
@@ -169,7 +195,9 @@ export const mutations: readonly Mutation[] = [
     name: 'placement-shifted',
     bug: 'the placement table starts at the second partition',
     repeats: 'off-by-one disagreements between clients and servers',
-    groups: ['direct routing'],
+    batch: 2,
+    caughtBy: 'direct routing: the client places keys',
+    symptom: /placement: /,
     patches: [
       {
         file: 'src/api/admin/topology-service.ts',
@@ -182,7 +210,9 @@ export const mutations: readonly Mutation[] = [
     name: 'placement-frozen',
     bug: 'the placement table never changes after the first request',
     repeats: 'caches that are never invalidated',
-    groups: ['changing owners'],
+    batch: 1,
+    caughtBy: 'changing owners: keys stay readable',
+    symptom: /placement: answer\.ok\.homes/,
     patches: [
       {
         file: 'src/api/admin/topology-service.ts',
@@ -196,7 +226,9 @@ export const mutations: readonly Mutation[] = [
     name: 'scan-begins-anew',
     bug: 'a resumed scan restarts from the beginning',
     repeats: 'pages of results that overlap',
-    groups: ['find and follow'],
+    batch: 2,
+    caughtBy: 'find and follow: a scan that stopped at its limit',
+    symptom: /items\[\d+\] is .*, expected anything else/,
     patches: [
       {
         file: 'src/api/scan/scan-stream.ts',
@@ -209,7 +241,9 @@ export const mutations: readonly Mutation[] = [
     name: 'watch-begins-anew',
     bug: 'a resumed watch omits the changes that it missed',
     repeats: 'caches that stay stale after a reconnect',
-    groups: ['find and follow'],
+    batch: 3,
+    caughtBy: 'find and follow: a watch resumes on another node',
+    symptom: /items has 0 matching items/,
     patches: [
       {
         file: 'src/api/watch/watch-service.ts',
@@ -222,7 +256,9 @@ export const mutations: readonly Mutation[] = [
     name: 'lock-of-two',
     bug: 'a put that requires an absent key overwrites an existing value',
     repeats: 'locks with two simultaneous holders',
-    groups: ['linearizable'],
+    batch: 2,
+    caughtBy: 'linearizable: exactly one of several puts',
+    symptom: /applied is true, expected false/,
     patches: [
       {
         file: 'src/core/linearizable/key-request.ts',
@@ -235,7 +271,9 @@ export const mutations: readonly Mutation[] = [
     name: 'refused-by-itself',
     bug: 'a retried conditional write is rejected because of its own first attempt',
     repeats: 'compare-and-set operations that cannot be retried after a lost response',
-    groups: ['linearizable'],
+    batch: 1,
+    caughtBy: 'linearizable: a conditional put succeeds even if',
+    symptom: /applied is false, expected true/,
     patches: [
       {
         file: 'src/core/linearizable/key-request.ts',

@@ -1,21 +1,25 @@
-/** Runs the cases with one client at a time on a shared cluster. */
+/** Runs the cases with several clients on one cluster. */
 
 import { relative } from 'node:path';
 import { root } from '../../tools/command.ts';
 import { type Case, type Group, titleOf } from './case-file.ts';
-import { runCase } from './case-run.ts';
-import { type KnownFailures, knownFailuresOf } from './known-failures.ts';
+import { type CaseOutcome, runCase } from './case-run.ts';
+import { knownFailuresOf } from './known-failures.ts';
 import { flagsOf, folderOf, type Language, missingFor, testeeOf } from './languages.ts';
 import type { CaseResult, ClientResult, LeftOut } from './report.ts';
 import type { TestBed } from './test-bed.ts';
 import { Testee } from './testee.ts';
 
-export interface SuiteOptions {
-  readonly groups: readonly Group[];
-  /** Called after each case. */
-  readonly onCase: (client: Language, result: CaseResult) => void;
-  /** Skips the cases after the first one that fails. */
-  readonly stopsAtFailure?: boolean;
+export interface SuiteResult {
+  readonly results: readonly ClientResult[];
+  readonly leftOut: readonly LeftOut[];
+}
+
+interface Participant {
+  readonly client: Language;
+  readonly version: string;
+  readonly cases: CaseResult[];
+  testee: Testee;
 }
 
 /** Keeps only the cases whose title contains `text`, and drops empty groups. */
@@ -25,39 +29,44 @@ export function groupsWith(groups: readonly Group[], text: string): readonly Gro
     .filter(({ cases }) => cases.length > 0);
 }
 
-/** Runs all cases with one client, or returns why the client was skipped. */
-export async function runClient(
-  client: Language,
+/** Runs the cases in order with every client that can run on this machine. Calls `onCase` with each result. */
+export async function runClients(
+  clients: readonly Language[],
   bed: TestBed,
-  { groups, onCase, stopsAtFailure = false }: SuiteOptions,
-): Promise<ClientResult | LeftOut> {
-  const why = await missingFor(client);
-  if (why !== undefined) return { client, why };
-  let started: Awaited<ReturnType<typeof startTestee>>;
-  try {
-    started = await startTestee(client, bed);
-  } catch (error) {
-    return {
-      client,
-      why: `the client is not set up (run ${relative(root, folderOf(client))}/run/setup): ${(error as Error).message}`,
-    };
+  cases: readonly Case[],
+  onCase: (client: Language, result: CaseResult) => void = () => undefined,
+): Promise<SuiteResult> {
+  const participants: Participant[] = [];
+  const leftOut: LeftOut[] = [];
+  for (const client of clients) {
+    const started = await startParticipant(client, bed);
+    if ('why' in started) leftOut.push(started);
+    else participants.push(started);
   }
-  const { hello } = started;
-  let { testee } = started;
-  const known = knownFailuresOf(client);
-  const startedMs = performance.now();
-  const results: CaseResult[] = [];
-  for (const testCase of groups.flatMap(({ cases }) => cases)) {
-    const result = await oneCase(testCase, testee, bed, known);
-    results.push(result);
-    onCase(client, result);
-    if (stopsAtFailure && result.status === 'failed') break;
-    // Restart a crashed client, so that the crash fails only one case.
-    if (testee.hasEnded) ({ testee } = await startTestee(client, bed));
+  if (participants.length === 0) return { results: [], leftOut };
+  for (const testCase of cases) {
+    for (const turn of testCase.shared ? [participants] : participants.map((each) => [each])) {
+      const outcomes = await runCase(
+        testCase,
+        turn.map(({ testee }) => testee),
+        bed,
+      );
+      for (const [index, participant] of turn.entries()) {
+        const { client, testee } = participant;
+        const result = resultOf(client, testCase, outcomes[index] as CaseOutcome);
+        participant.cases.push(result);
+        onCase(client, result);
+        // Restart a crashed client, so that the crash fails only one case.
+        if (testee.hasEnded) participant.testee = (await startTestee(client, bed)).testee;
+      }
+    }
   }
-  await testee.end();
-  const seconds = (performance.now() - startedMs) / 1000;
-  return { client, version: String(hello['version'] ?? ''), seconds, cases: results };
+  for (const { testee } of participants) await testee.end();
+  const results = participants.map(({ client, version, cases: own }) => {
+    const seconds = own.reduce((sum, { ms }) => sum + ms, 0) / 1000;
+    return { client, version, seconds, cases: own };
+  });
+  return { results, leftOut };
 }
 
 export function startTestee(
@@ -67,15 +76,21 @@ export function startTestee(
   return Testee.start(testeeOf(client), flagsOf(client), folderOf(client), environment);
 }
 
-async function oneCase(
-  testCase: Case,
-  testee: Testee,
-  bed: TestBed,
-  known: KnownFailures,
-): Promise<CaseResult> {
-  const { problem, ms } = await runCase(testCase, testee, bed);
+async function startParticipant(client: Language, bed: TestBed): Promise<Participant | LeftOut> {
+  const why = await missingFor(client);
+  if (why !== undefined) return { client, why };
+  try {
+    const { testee, hello } = await startTestee(client, bed);
+    return { client, version: String(hello['version'] ?? ''), cases: [], testee };
+  } catch (error) {
+    const setup = `${relative(root, folderOf(client))}/run/setup`;
+    return { client, why: `the client is not set up (run ${setup}): ${(error as Error).message}` };
+  }
+}
+
+function resultOf(client: Language, testCase: Case, { problem, ms }: CaseOutcome): CaseResult {
   const title = titleOf(testCase);
-  const isKnown = title in known;
+  const isKnown = title in knownFailuresOf(client);
   const status = problem === undefined ? (isKnown ? 'unexpected' : 'passed') : isKnown ? 'known' : 'failed';
   return { group: testCase.group, title, status, problem, ms };
 }
