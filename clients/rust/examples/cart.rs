@@ -1,4 +1,6 @@
 //! Two people add items to a shared shopping cart at the same time, and neither item is lost.
+//!
+//! A union brings back an item that was removed concurrently. If items can be removed, use `Client::set` instead.
 
 use std::collections::BTreeSet;
 

@@ -7,6 +7,7 @@ use futures_core::Stream;
 use tokio::sync::mpsc;
 
 use crate::batch_call::{Gets, ItemResult, Items, Writes, execute};
+use crate::defaults::{HasOptions as _, Inherited};
 use crate::error::Error;
 use crate::operation::{Batched, Delete, OperationFuture, Put};
 use crate::proto::{self, mutation};
@@ -20,6 +21,7 @@ pub struct BatchGet {
     client: Client,
     keys: Vec<proto::Key>,
     options: ReadOptions,
+    inherited: Inherited,
 }
 
 impl BatchGet {
@@ -29,12 +31,14 @@ impl BatchGet {
             client,
             keys,
             options,
+            inherited: Inherited::ALL,
         }
     }
 
     /// Sets the read options for all keys. `min_context` is rejected, because a context belongs to a single key.
     pub fn options(mut self, options: ReadOptions) -> Self {
         self.options = options;
+        self.inherited = Inherited::NONE;
         self
     }
 
@@ -44,7 +48,14 @@ impl BatchGet {
             keys: self.keys,
             options: self.options.into(),
         };
-        BatchResults::new(self.client, items)
+        let relaxed = items
+            .options
+            .without_defaults(self.inherited)
+            .map(|options| Gets {
+                keys: items.keys.clone(),
+                options,
+            });
+        BatchResults::new(self.client, items, relaxed)
     }
 }
 
@@ -89,6 +100,7 @@ pub struct BatchWrite {
     client: Client,
     mutations: Vec<Mutation>,
     options: WriteOptions,
+    inherited: Inherited,
 }
 
 impl BatchWrite {
@@ -98,6 +110,7 @@ impl BatchWrite {
             client,
             mutations,
             options,
+            inherited: Inherited::ALL,
         }
     }
 
@@ -105,33 +118,42 @@ impl BatchWrite {
     /// item's ID is derived from it.
     pub fn options(mut self, options: WriteOptions) -> Self {
         self.options = options;
+        self.inherited = Inherited::NONE;
         self
     }
 
     /// Returns the results as they arrive, in any order, each with the index of its mutation.
     pub fn stream(self) -> BatchResults<PutResult> {
-        let given = self.options.id();
-        let batch_id = given.unwrap_or_else(RequestId::random);
-        let options = proto::WriteOptions::from(self.options.without_request_id());
-        let mutations = (0..).zip(self.mutations).map(|(index, Mutation(mut op))| {
-            let own = match &mut op {
-                mutation::Op::Put(put) => &mut put.options,
-                mutation::Op::Delete(delete) => &mut delete.options,
-                mutation::Op::Update(update) => &mut update.options,
-            };
-            let own = own.get_or_insert_with(|| options.clone());
-            if own.request_id.is_empty() {
-                own.request_id = batch_id.of_item(index).into();
-                // A caller that supplies its own ID may have sent the batch before, so mark the write as a retry.
-                own.retry = given.map(|_| true);
-            }
-            proto::Mutation { op: Some(op) }
-        });
-        let items = Writes {
+        let batch_id = self.options.id().unwrap_or_else(RequestId::random);
+        let options = proto::WriteOptions::from(self.options.clone().without_request_id());
+        let relaxed = options.without_defaults(self.inherited);
+        let relaxed = relaxed.map(|options| self.writes(batch_id, &options));
+        let items = self.writes(batch_id, &options);
+        BatchResults::new(self.client, items, relaxed)
+    }
+
+    /// Gives each mutation a request ID, and applies `options` to those that have none of their own.
+    fn writes(&self, batch_id: RequestId, options: &proto::WriteOptions) -> Writes {
+        let mutations = (0..)
+            .zip(self.mutations.clone())
+            .map(|(index, Mutation(mut op))| {
+                let own = match &mut op {
+                    mutation::Op::Put(put) => &mut put.options,
+                    mutation::Op::Delete(delete) => &mut delete.options,
+                    mutation::Op::Update(update) => &mut update.options,
+                };
+                let own = own.get_or_insert_with(|| options.clone());
+                if own.request_id.is_empty() {
+                    own.request_id = batch_id.of_item(index).into();
+                    // A caller that supplies its own ID may have sent the batch before, so mark the write as a retry.
+                    own.retry = self.options.id().map(|_| true);
+                }
+                proto::Mutation { op: Some(op) }
+            });
+        Writes {
             mutations: mutations.collect(),
             batch_id,
-        };
-        BatchResults::new(self.client, items)
+        }
     }
 }
 
@@ -165,12 +187,12 @@ pub struct BatchResults<T> {
 }
 
 impl<T: Send + 'static> BatchResults<T> {
-    fn new<I: Items<Output = T>>(client: Client, items: I) -> Self {
+    fn new<I: Items<Output = T>>(client: Client, items: I, relaxed: Option<I>) -> Self {
         // An unbounded channel is safe, because it never holds more than one result per item.
         let (sender, results) = mpsc::unbounded_channel();
         Self {
             total: items.len(),
-            driver: Some(Box::pin(execute(client, items, sender))),
+            driver: Some(Box::pin(execute(client, items, relaxed, sender))),
             results,
         }
     }

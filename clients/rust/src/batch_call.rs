@@ -11,7 +11,7 @@ use crate::connection::{Connection, Stub};
 use crate::error::{Error, Kind, Outcome};
 use crate::proto::{self, batch_write_response, mutation};
 use crate::retry::{self, Attempts};
-use crate::{Client, GetResult, PutResult, RequestId, request, results};
+use crate::{Client, GetResult, PutResult, RequestId, defaults, request, results};
 
 /// An item's index and result.
 pub(crate) type ItemResult<T> = (usize, Result<T, Error>);
@@ -158,15 +158,45 @@ pub(crate) struct Pending {
     failed: Option<Error>,
 }
 
-/// Sends the items and retries transient failures until every item has a result.
+/// Sends the items and delivers their results. `relaxed` holds the same items without the client's default options. It
+/// replaces the items whose options a linearizable bucket rejects.
 pub(crate) async fn execute<I: Items>(
     client: Client,
     items: I,
+    relaxed: Option<I>,
     results: mpsc::UnboundedSender<Result<ItemResult<I::Output>, Error>>,
+) {
+    let mut rejected = Vec::new();
+    let mut deliver = |result| {
+        // The receiver may have been dropped.
+        let _ = results.send(result);
+    };
+    let mut sort = |result: Result<ItemResult<I::Output>, Error>| match result {
+        Ok((index, Err(error))) if relaxed.is_some() && defaults::are_rejected(&error) => {
+            rejected.push(index);
+        }
+        result => deliver(result),
+    };
+    send_all(&client, &items, (0..items.len()).collect(), &mut sort).await;
+    if let Some(relaxed) = relaxed.filter(|_| !rejected.is_empty()) {
+        send_all(&client, &relaxed, rejected, &mut deliver).await;
+    }
+}
+
+/// Receives the result of an item, or the error of the whole batch.
+type Deliver<'a, T> = &'a mut (dyn FnMut(Result<ItemResult<T>, Error>) + Send);
+
+/// Sends the items at `indexes` and retries transient failures until every item has a result.
+async fn send_all<I: Items>(
+    client: &Client,
+    items: &I,
+    indexes: Vec<usize>,
+    deliver: Deliver<'_, I::Output>,
 ) {
     let inner = &client.inner;
     let mut attempts = Attempts::new(I::KIND, inner.budget());
-    let mut pending: Vec<Pending> = (0..items.len())
+    let mut pending: Vec<Pending> = indexes
+        .into_iter()
         .map(|index| Pending {
             index,
             unknown: false,
@@ -179,7 +209,7 @@ pub(crate) async fn execute<I: Items>(
         }
         let ended = match attempts.connection(&inner.endpoints, None).await {
             Ok(connection) => {
-                let round = round(&items, &connection, &attempts, &mut pending, &results);
+                let round = round(items, &connection, &attempts, &mut pending, deliver);
                 match timeout_at(attempts.deadline(), round).await {
                     Ok(ended) => ended,
                     Err(_) => Err(Error::timed_out(I::KIND, connection.address())),
@@ -217,14 +247,14 @@ pub(crate) async fn execute<I: Items>(
         {
             let unknown = pending.iter().any(|item| item.unknown);
             let error = error.after(attempts.made(), unknown);
-            let _ = results.send(Err(error.of(items.request_id(None))));
+            deliver(Err(error.of(items.request_id(None))));
             return;
         }
         for item in pending {
             if let Some(error) = item.failed {
                 let error = error.after(attempts.made(), item.unknown);
                 let error = error.of(items.request_id(Some(item.index)));
-                let _ = results.send(Ok((item.index, Err(error))));
+                deliver(Ok((item.index, Err(error))));
             }
         }
         return;
@@ -238,7 +268,7 @@ async fn round<I: Items>(
     connection: &Connection,
     attempts: &Attempts,
     pending: &mut Vec<Pending>,
-    results: &mpsc::UnboundedSender<Result<ItemResult<I::Output>, Error>>,
+    deliver: Deliver<'_, I::Output>,
 ) -> Result<(), Error> {
     let failure = |status| retry::failure(I::KIND, connection, status);
     let selection: Vec<usize> = pending.iter().map(|item| item.index).collect();
@@ -268,7 +298,7 @@ async fn round<I: Items>(
         };
         let index = item.index;
         pending.swap_remove(place);
-        let _ = results.send(Ok((index, result)));
+        deliver(Ok((index, result)));
     }
     if pending.iter().any(|item| item.failed.is_none()) {
         let cause = "the stream ended before all results arrived";

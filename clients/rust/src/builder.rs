@@ -1,17 +1,19 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tonic::Code;
 
 use crate::client::Inner;
-use crate::connection::{Authorization, TokenSource};
+use crate::connection::{Authorization, STREAM_WINDOW_BYTES, TokenSource};
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
 use crate::placement::Router;
 use crate::resolver::Resolver;
-use crate::{Client, ReadOptions, WriteOptions, request};
+use crate::url::{self, Url};
+use crate::{Client, ReadOptions, WriteOptions, environment, request};
 
 /// Configures and creates a [`Client`].
 ///
@@ -42,11 +44,55 @@ pub struct ClientBuilder {
     resolvers: HashMap<String, Arc<dyn Resolver>>,
     token: Option<TokenSource>,
     direct_routing: bool,
+    allow_plaintext_token: bool,
+    /// True if a `kindreds://` URL asked for TLS.
+    requires_tls: bool,
     #[cfg(feature = "tls")]
     tls: Option<crate::ClientTlsConfig>,
 }
 
+impl Client {
+    /// Connects to the cluster at a [URL](ClientBuilder::from_url), such as `kindred://a:7400,b:7400`.
+    pub async fn from_url(url: &str) -> Result<Self, Error> {
+        ClientBuilder::from_url(url)?.connect().await
+    }
+
+    /// Connects to the cluster that the [environment variables](ClientBuilder::from_env) describe.
+    pub async fn from_env() -> Result<Self, Error> {
+        ClientBuilder::from_env()?.connect().await
+    }
+}
+
 impl ClientBuilder {
+    /// Returns a builder for a URL such as `kindred://a:7400,b:7400`, or for a list such as `a:7400,b:7400`. In a URL,
+    /// the port defaults to 7400.
+    ///
+    /// A `kindreds://` URL requires the `tls` feature. It uses TLS with the system's CAs, unless you pass another
+    /// configuration to `ClientBuilder::tls`.
+    pub fn from_url(url: &str) -> Result<Self, Error> {
+        url::parse(url).map(Self::at).map_err(invalid)
+    }
+
+    /// Returns a builder with the settings in the environment. Options that you set afterward take precedence.
+    ///
+    /// | Variable | Value |
+    /// |---|---|
+    /// | `KINDRED_ENDPOINT` | A [URL or a list of endpoints](Self::from_url). The default is `127.0.0.1:7400`. |
+    /// | `KINDRED_CA` | The CA certificate file, or `system` for the system's CAs. It requires the `tls` feature. |
+    /// | `KINDRED_CERT`, `KINDRED_KEY` | The client's certificate and key files. They require the `tls` feature. |
+    /// | `KINDRED_TOKEN` | An access token, or `@FILE`. The client picks up changes to the file. |
+    pub fn from_env() -> Result<Self, Error> {
+        let lookup = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
+        environment::builder(lookup).map_err(invalid)
+    }
+
+    pub(crate) fn at(url: Url) -> Self {
+        Self {
+            requires_tls: url.is_tls,
+            ..Self::new(url.endpoints)
+        }
+    }
+
     pub(crate) fn new(endpoints: Vec<String>) -> Self {
         Self {
             endpoints,
@@ -58,6 +104,8 @@ impl ClientBuilder {
             resolvers: HashMap::new(),
             token: None,
             direct_routing: false,
+            allow_plaintext_token: false,
+            requires_tls: false,
             #[cfg(feature = "tls")]
             tls: None,
         }
@@ -84,12 +132,17 @@ impl ClientBuilder {
     }
 
     /// Sets the default read options. Without them, reads use the bucket's settings.
+    ///
+    /// Default levels don't apply to linearizable buckets. A level other than `QUORUM` costs an extra round trip there.
     pub fn read_options(mut self, options: ReadOptions) -> Self {
         self.read = options;
         self
     }
 
     /// Sets the default write options. Without them, writes use the bucket's settings.
+    ///
+    /// Default levels, durability and handoff don't apply to linearizable buckets. A default that such a bucket doesn't
+    /// support costs an extra round trip there.
     pub fn write_options(mut self, options: WriteOptions) -> Self {
         self.write = options;
         self
@@ -115,8 +168,16 @@ impl ClientBuilder {
         self
     }
 
+    /// Turns off the warning that the client logs when it sends a token to another host without TLS. Use this option if
+    /// the network is encrypted in another way, such as by a service mesh.
+    pub fn allow_plaintext_token(mut self, on: bool) -> Self {
+        self.allow_plaintext_token = on;
+        self
+    }
+
     /// Encrypts connections and verifies the nodes' certificates. If the configuration has an identity (a certificate
-    /// and key), the client authenticates with it.
+    /// and key), the client authenticates with it. The client trusts only the CAs in the configuration. To add the
+    /// system's CAs, call `ClientTlsConfig::with_native_roots`.
     ///
     /// ```no_run
     /// use kindred_client::{Certificate, Client, ClientTlsConfig, Identity};
@@ -159,25 +220,53 @@ impl ClientBuilder {
     ///
     /// Panics if called outside a tokio runtime.
     pub fn connect_lazy(self) -> Result<Client, Error> {
-        let invalid = |message: String| Error::local(Kind::Read, Code::InvalidArgument, message);
-        if self.endpoints.is_empty() {
+        let mut addresses = Vec::new();
+        let mut requires_tls = self.requires_tls;
+        for entry in self.endpoints {
+            if entry.contains("://") || entry.contains(',') {
+                let url = url::parse(&entry).map_err(invalid)?;
+                addresses.extend(url.endpoints);
+                requires_tls |= url.is_tls;
+            } else {
+                addresses.push(entry);
+            }
+        }
+        if addresses.is_empty() {
             return Err(invalid("a client needs at least one endpoint".to_owned()));
         }
+        if requires_tls && cfg!(not(feature = "tls")) {
+            return Err(invalid(needs_tls("a kindreds:// URL")));
+        }
+        let warning = PlaintextWarning(AtomicBool::new(
+            self.token.is_some() && !self.allow_plaintext_token,
+        ));
         let authorization = Authorization::new(self.token);
         authorization
             .value()
             .map_err(|status| invalid(status.message().to_owned()))?;
         #[cfg(feature = "tls")]
-        let tls = self.tls;
+        let tls = self
+            .tls
+            .or_else(|| requires_tls.then(|| crate::ClientTlsConfig::new().with_native_roots()));
         let connector = move |address: &str| {
             #[cfg(feature = "tls")]
             if let Some(tls) = &tls {
                 return target("https", address)?.tls_config(tls.clone());
             }
+            if warning.is_due(address) {
+                log::warn!(
+                    "sending an access token to {address} without TLS: use a kindreds:// URL, or set allow_plaintext_token to turn off this warning"
+                );
+            }
             target("http", address)
         };
-        let endpoints = Endpoints::new(self.endpoints, Box::new(connector), authorization)
-            .map_err(|error| invalid(format!("invalid endpoint, expected host:port: {error}")))?;
+        let endpoints =
+            Endpoints::new(addresses, Box::new(connector), authorization).map_err(|error| {
+                let cause = crate::connection::innermost(&error);
+                invalid(format!(
+                    "invalid endpoint or TLS settings (an endpoint must be host:port): {cause}"
+                ))
+            })?;
         Ok(Client {
             inner: Arc::new(Inner {
                 endpoints,
@@ -203,6 +292,23 @@ impl fmt::Debug for ClientBuilder {
     }
 }
 
+fn invalid(message: String) -> Error {
+    Error::local(Kind::Read, Code::InvalidArgument, message)
+}
+
+pub(crate) fn needs_tls(setting: &str) -> String {
+    format!("{setting} requires the tls feature: run `cargo add kindred-db-client --features tls`")
+}
+
+/// Holds true while the client has yet to warn about sending its token without TLS.
+struct PlaintextWarning(AtomicBool);
+
+impl PlaintextWarning {
+    fn is_due(&self, address: &str) -> bool {
+        !url::is_loopback(address) && self.0.swap(false, Ordering::Relaxed)
+    }
+}
+
 /// Returns the connection settings for an address.
 fn target(
     scheme: &str,
@@ -216,8 +322,28 @@ fn target(
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5))
             .keep_alive_while_idle(true)
-            // Make the flow control window large enough for the responses to a full pipeline.
-            .initial_stream_window_size(1024 * 1024)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(4 * 1024 * 1024),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warns_once_and_only_about_other_hosts() {
+        let warning = PlaintextWarning(AtomicBool::new(true));
+        let addresses = ["localhost:1", "127.0.0.2:1", "[::1]:1", "a:1", "b:1"];
+        let due = addresses.map(|address| warning.is_due(address));
+        assert_eq!(due, [false, false, false, true, false]);
+    }
+
+    #[cfg(not(feature = "tls"))]
+    #[test]
+    fn a_tls_url_requires_the_feature() {
+        let builder = ClientBuilder::from_url("kindreds://127.0.0.1").unwrap();
+        let error = builder.connect_lazy().unwrap_err();
+        assert!(error.message().contains("--features tls"), "{error}");
+    }
 }

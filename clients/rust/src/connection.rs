@@ -11,6 +11,7 @@ use tonic::{Request, Status};
 
 use crate::backoff::Backoff;
 use crate::proto::key_value_service_client::KeyValueServiceClient;
+use crate::stream_pool::StreamPool;
 
 /// A connection to one endpoint that sends the client's token with each call. It works with any generated stub.
 pub type Transport = InterceptedService<Channel, Authorization>;
@@ -19,6 +20,9 @@ pub(crate) type Stub = KeyValueServiceClient<Transport>;
 
 /// A record can be 8 MiB, and a response contains the whole record with all its siblings.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The flow control window of a stream. It is large enough for the responses to a full pipeline.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 
 /// The minimum delay between connection attempts, even if an operation is waiting.
 const RECONNECT_MIN: Duration = Duration::from_millis(25);
@@ -70,6 +74,10 @@ impl Interceptor for Authorization {
     }
 }
 
+pub(crate) fn stub(transport: Transport) -> Stub {
+    KeyValueServiceClient::new(transport).max_decoding_message_size(MESSAGE_BYTES_MAX)
+}
+
 /// A connection that was usable when it was chosen.
 #[derive(Clone)]
 pub(crate) struct Connection {
@@ -80,8 +88,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn stub(&self) -> Stub {
-        KeyValueServiceClient::new(self.transport.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        stub(self.transport.clone())
     }
 
     pub(crate) fn address(&self) -> &str {
@@ -100,6 +107,7 @@ impl Connection {
 /// therefore connects and reconnects explicitly.
 pub(crate) struct Endpoint {
     pub(crate) address: String,
+    pub(crate) pool: StreamPool,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
     wanted: Notify,
@@ -117,9 +125,10 @@ struct State {
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: String, changed: Arc<watch::Sender<()>>) -> Self {
+    pub(crate) fn new(address: String, pool: StreamPool, changed: Arc<watch::Sender<()>>) -> Self {
         Self {
             address,
+            pool,
             state: Mutex::default(),
             wanted: Notify::new(),
             broken: Notify::new(),
@@ -190,6 +199,7 @@ impl Endpoint {
     fn broke(&self, generation: u64) {
         self.update(|state| {
             if state.generation == generation && state.transport.take().is_some() {
+                self.pool.clear();
                 self.broken.notify_one();
             }
         });
@@ -206,7 +216,7 @@ impl Endpoint {
     }
 }
 
-fn innermost(error: &tonic::transport::Error) -> String {
+pub(crate) fn innermost(error: &tonic::transport::Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(source) = cause.source() {
         cause = source;

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 
 use crate::connection::{Authorization, Connection, Endpoint};
 use crate::no_connection::{self, NoConnection};
+use crate::stream_pool::StreamPool;
 
 /// Builds the connection settings for an address.
 pub(crate) type Connector =
@@ -135,6 +136,22 @@ impl Endpoints {
         }
     }
 
+    /// Returns the connected endpoint with the fewest streams, other than those in `avoided`. Ties are broken randomly.
+    pub(crate) fn least_busy(&self, avoided: &HashSet<String>) -> Option<Connection> {
+        self.given
+            .iter()
+            .filter(|one| !avoided.contains(&one.address))
+            .filter_map(Endpoint::connection)
+            .min_by_key(|one| (one.endpoint.pool.streams(), rand::random::<u32>()))
+    }
+
+    /// Returns a connection to each configured endpoint that can be reached before the `within` timeout expires.
+    pub(crate) async fn reachable(&self, within: Duration) -> Vec<Connection> {
+        let addresses: Vec<&str> = self.given.iter().map(|one| one.address.as_str()).collect();
+        self.connect_to(addresses.into_iter(), within).await;
+        self.given.iter().filter_map(Endpoint::connection).collect()
+    }
+
     /// Describes why no endpoint is usable.
     pub(crate) fn reasons(&self) -> String {
         let failures: Vec<_> = self.given.iter().map(|one| one.last_failure()).collect();
@@ -169,14 +186,18 @@ impl Endpoints {
 
     fn open(&self, address: String) -> Result<Maintained, tonic::transport::Error> {
         let target = (self.connector)(&address)?;
-        let endpoint = Arc::new(Endpoint::new(address, Arc::clone(&self.changed)));
+        let pool = StreamPool::new(target.clone(), self.authorization.clone());
+        let endpoint = Arc::new(Endpoint::new(address, pool, Arc::clone(&self.changed)));
         let maintained = Arc::clone(&endpoint);
         let authorization = self.authorization.clone();
         let task = self
             .tasks
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .spawn(async move { maintained.keep_connected(target, authorization).await });
+            .spawn(async move {
+                let connected = maintained.keep_connected(target, authorization);
+                tokio::join!(connected, maintained.pool.close_idle());
+            });
         Ok(Maintained { endpoint, task })
     }
 }

@@ -56,7 +56,7 @@ struct Inner {
     source: Option<Status>,
 }
 
-/// Siblings that [`Client::update`](crate::Client::update) could not resolve.
+/// Siblings that [`Client::update`](crate::Client::update) or a [`Bucket`](crate::Bucket) could not resolve.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnresolvedConflict {
@@ -140,7 +140,7 @@ impl Error {
             .map(|detail| Context::from_bytes(detail.context.clone()))
     }
 
-    /// Returns the siblings that an update could not resolve, or `None` for any other failure.
+    /// Returns the siblings that an update or a typed read could not resolve, or `None` for any other failure.
     #[must_use]
     pub fn conflict(&self) -> Option<&UnresolvedConflict> {
         self.0.conflict.as_ref()
@@ -272,7 +272,7 @@ impl Error {
         let detail = status::detail_of(&status);
         let broken = detail.is_none() && status::is_broken_connection(&status);
         let never_connected = broken && status::is_connect_error(&status);
-        let message = if broken {
+        let mut message = if broken {
             format!(
                 "lost the connection to {endpoint}: {}",
                 status::innermost(&status)
@@ -280,6 +280,9 @@ impl Error {
         } else {
             status.message().to_owned()
         };
+        if let (None, Some(hint)) = (&detail, status::hint(&status)) {
+            message = format!("{message}: {hint}");
+        }
         let mut error = Self::failed(kind, status.code(), message, detail);
         if broken {
             // Report `UNAVAILABLE`, as other gRPC libraries do. Depending on how the connection broke, `tonic` reports
@@ -356,6 +359,17 @@ impl Error {
     /// token. If the token was rejected before the first message, the failure is permanent.
     pub(crate) fn after_delivery(mut self) -> Self {
         self.0.transient |= self.0.code == Code::Unauthenticated;
+        self
+    }
+
+    /// Sets the outcome of an operation whose steps have different outcomes.
+    pub(crate) fn with_outcome(mut self, outcome: Option<Outcome>) -> Self {
+        self.0.outcome = outcome;
+        self
+    }
+
+    pub(crate) fn transient_if(mut self, is_transient: bool) -> Self {
+        self.0.transient |= is_transient;
         self
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tonic::Status;
 
 use crate::connection::Stub;
+use crate::defaults::{self, Inherited};
 use crate::error::{Error, Kind};
 use crate::operation::wire_duration;
 use crate::proto::{self, MergedValue, change::Change, version::Body};
@@ -21,6 +22,8 @@ pub(crate) struct Field {
     pub(crate) ttl: Option<Duration>,
     pub(crate) read: ReadOptions,
     pub(crate) write: WriteOptions,
+    pub(crate) read_inherited: Inherited,
+    pub(crate) write_inherited: Inherited,
 }
 
 impl Field {
@@ -34,6 +37,8 @@ impl Field {
             ttl: None,
             read,
             write,
+            read_inherited: Inherited::ALL,
+            write_inherited: Inherited::ALL,
         }
     }
 
@@ -54,15 +59,17 @@ impl Field {
             ttl: self.ttl.map(wire_duration),
             options: Some(self.write.clone().request_id(id).into()),
         };
-        let updated = self.call(Kind::Write, |mut stub: Stub, timeout, is_retry| {
-            let mut request = request.clone();
-            if let Some(options) = &mut request.options {
-                options.retry = is_retry.then_some(true);
-            }
-            async move {
-                let response = stub.update(timed(request, timeout)).await?;
-                Ok::<_, Status>(response.into_inner())
-            }
+        let updated = defaults::send(request, self.write_inherited, |request| {
+            self.call(Kind::Write, move |mut stub: Stub, timeout, is_retry| {
+                let mut request = request.clone();
+                if let Some(options) = &mut request.options {
+                    options.retry = is_retry.then_some(true);
+                }
+                async move {
+                    let response = stub.update(timed(request, timeout)).await?;
+                    Ok::<_, Status>(response.into_inner())
+                }
+            })
         });
         let updated = updated.await.map_err(|error| error.of(Some(id)))?;
         self.learn(updated.report.as_ref().map(|report| report.topology_epoch));
@@ -94,20 +101,23 @@ impl Field {
             key: Some(self.key.clone()),
             options: Some(options.into()),
         };
-        let call = self.call(Kind::Read, |mut stub: Stub, timeout, _| {
-            let request = timed(request.clone(), timeout);
-            async move {
-                let mut response = stub.get(request).await?.into_inner();
-                let value = match response.versions.pop().map(|version| version.body) {
-                    None => MergedValue::default(),
-                    Some(Some(Body::Merged(value))) => value,
-                    Some(_) => {
-                        let message = "the key holds a plain value, not a CRDT: read it with get";
-                        return Err(status::type_mismatch(message, response.context));
-                    }
-                };
-                Ok::<_, Status>((value, response.report))
-            }
+        let call = defaults::send(request, self.read_inherited, |request| {
+            self.call(Kind::Read, move |mut stub: Stub, timeout, _| {
+                let request = timed(request.clone(), timeout);
+                async move {
+                    let mut response = stub.get(request).await?.into_inner();
+                    let value = match response.versions.pop().map(|version| version.body) {
+                        None => MergedValue::default(),
+                        Some(Some(Body::Merged(value))) => value,
+                        Some(_) => {
+                            let message =
+                                "the key holds a plain value, not a CRDT: read it with get";
+                            return Err(status::type_mismatch(message, response.context));
+                        }
+                    };
+                    Ok::<_, Status>((value, response.report))
+                }
+            })
         });
         let (value, report) = call.await?;
         self.learn(report.map(|report| report.topology_epoch));
@@ -183,13 +193,21 @@ macro_rules! data_type {
 
             /// Sets the read options. Defaults to [`ClientBuilder::read_options`](crate::ClientBuilder::read_options).
             pub fn read_options(self, read: $crate::ReadOptions) -> Self {
-                self.with(|field| $crate::field::Field { read, ..field })
+                self.with(|field| $crate::field::Field {
+                    read,
+                    read_inherited: $crate::defaults::Inherited::NONE,
+                    ..field
+                })
             }
 
             /// Sets the write options. Each change always gets its own request ID. Defaults to
             /// [`ClientBuilder::write_options`](crate::ClientBuilder::write_options).
             pub fn write_options(self, write: $crate::WriteOptions) -> Self {
-                self.with(|field| $crate::field::Field { write, ..field })
+                self.with(|field| $crate::field::Field {
+                    write,
+                    write_inherited: $crate::defaults::Inherited::NONE,
+                    ..field
+                })
             }
         }
 

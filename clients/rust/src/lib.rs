@@ -8,7 +8,7 @@
 //! use kindred_client::{Client, GetResult};
 //!
 //! # async fn example() -> Result<(), kindred_client::Error> {
-//! let client = Client::connect(["127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"]).await?;
+//! let client = Client::from_url("kindred://127.0.0.1:7400,127.0.0.1:7401,127.0.0.1:7402").await?;
 //!
 //! match client.get("default", "cart").await? {
 //!     GetResult::Found(found) => {
@@ -27,6 +27,7 @@
 //! # }
 //! ```
 //!
+//! - [`Client::bucket`] stores your own types, and handles contexts and siblings for you.
 //! - [`Client::update`] runs this read-modify-write cycle for you, and merges siblings with a [`Resolver`].
 //! - [`Client::counter`], [`Client::set`] and similar methods access CRDTs, whose changes merge automatically.
 //! - [`Client::lock`] and [`Put::only_if`] provide locks and conditional writes in linearizable buckets.
@@ -47,20 +48,28 @@
 //!
 //! # Features
 //!
-//! - `tls` (off by default) enables `ClientBuilder::tls`, which encrypts connections with rustls.
+//! - `tls` (off by default) enables `ClientBuilder::tls` and `kindreds://` URLs, which encrypt connections with rustls.
+//! - `testing` (off by default) enables `testing::TestServer`, which runs an in-memory node for your tests.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod backoff;
 mod batch;
 mod batch_call;
+mod bucket;
+mod bucket_streams;
 mod builder;
 mod client;
+mod codec;
 mod condition;
 mod connection;
 mod counter;
 mod data_types;
+mod defaults;
+mod delete_range;
 mod endpoints;
+mod ensure_bucket;
+mod environment;
 mod error;
 mod exact;
 mod field;
@@ -79,20 +88,30 @@ mod retry;
 mod scan;
 mod session;
 mod status;
+mod stream_pool;
+#[cfg(feature = "testing")]
+#[cfg_attr(docsrs, doc(cfg(feature = "testing")))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 mod update;
+mod updater;
+mod url;
 mod value;
 mod version;
 mod watch;
 
 pub use batch::{BatchGet, BatchResults, BatchWrite, Mutation};
+pub use bucket::{Bucket, BucketPut, BucketUpdate};
+pub use bucket_streams::{BucketEntries, BucketEvent, BucketEvents};
 pub use builder::ClientBuilder;
 pub use client::Client;
+pub use codec::{Codec, CodecError, JsonCodec};
 pub use condition::{Compare, Compared, Condition, OnlyIf, Refused};
 pub use connection::{Authorization, Transport};
 pub use counter::Counter;
 pub use data_types::{Extremum, Flag, Register, SharedSet};
+pub use ensure_bucket::EnsureBucket;
 pub use error::{Error, Outcome, UnresolvedConflict};
 pub use lock::{Acquire, Lock};
 pub use operation::{Batched, Delete, Expiry, Get, OperationFuture, Put, Stateless, Target, Touch};
@@ -100,9 +119,10 @@ pub use options::{ReadOptions, RequestId, Strength, WriteOptions};
 pub use pipeline::Pipeline;
 pub use placement::Placement;
 pub use proto::{
-    BlindWrite, ConflictMode, ConsistencyLevel, Durability, ErrorDetail, ErrorReason, Handoff,
+    BlindWrite, ConflictMode, ConflictPolicy, ConsistencyLevel, Durability, ErrorDetail,
+    ErrorReason, Handoff,
 };
-pub use resolver::{Resolver, last_writer, union};
+pub use resolver::{Resolver, last_value, last_writer, union};
 pub use results::{
     Absent, Conflict, Found, GetResult, PutResult, ReadReport, TouchResult, WriteOutcome,
     WriteReport,

@@ -204,6 +204,7 @@ impl IntoFuture for Acquire {
 /// The lock is stored as a key with a TTL, which the holder keeps renewing. Safety doesn't depend on synchronized
 /// clocks. The holder measures the TTL from the time it sent its last successful renewal. The servers measure the TTL
 /// from the time that renewal arrived. The holder therefore considers the lock lost before the key expires.
+#[must_use = "dropping a lock stops its renewal, so the lock expires"]
 pub struct Lock {
     held: Arc<Held>,
     token: u64,

@@ -2,6 +2,7 @@ use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
+use crate::defaults::{self, Inherited};
 use crate::proto::{self, BlindWrite, delete_request, put_request, touch_request};
 use crate::request::{self, Call, Request as _};
 use crate::{
@@ -48,7 +49,9 @@ macro_rules! operation {
             type IntoFuture = OperationFuture<$output>;
 
             fn into_future(self) -> Self::IntoFuture {
-                Box::pin(self.target.call::<$request>(self.request))
+                let target = self.target;
+                let send = move |request| target.clone().call::<$request>(request);
+                Box::pin(defaults::send(self.request, self.inherited, send))
             }
         }
 
@@ -69,11 +72,13 @@ macro_rules! write_options {
             /// [`ClientBuilder::write_options`](crate::ClientBuilder::write_options).
             pub fn options(mut self, options: WriteOptions) -> Self {
                 self.request.options = Some(options.into());
+                self.inherited = Inherited::NONE;
                 self
             }
 
             /// Sets how many replicas must acknowledge the write.
             pub fn consistency(mut self, strength: impl Into<Strength>) -> Self {
+                self.inherited.strength = false;
                 let options = WriteOptions::new().consistency(strength);
                 self.request.options.get_or_insert_default().strength =
                     proto::WriteOptions::from(options).strength;
@@ -98,6 +103,7 @@ macro_rules! write_options {
 pub struct Get<T> {
     target: T,
     request: proto::GetRequest,
+    inherited: Inherited,
 }
 
 operation!(Get, proto::GetRequest, GetResult);
@@ -108,17 +114,23 @@ impl<T> Get<T> {
             key: Some(key),
             options: Some(options.into()),
         };
-        Self { target, request }
+        Self {
+            target,
+            request,
+            inherited: Inherited::ALL,
+        }
     }
 
     /// Replaces all read options. Defaults to [`ClientBuilder::read_options`](crate::ClientBuilder::read_options).
     pub fn options(mut self, options: ReadOptions) -> Self {
         self.request.options = Some(options.into());
+        self.inherited = Inherited::NONE;
         self
     }
 
     /// Sets how many replicas must respond.
     pub fn consistency(mut self, strength: impl Into<Strength>) -> Self {
+        self.inherited.strength = false;
         let options = ReadOptions::new().consistency(strength);
         self.request.options.get_or_insert_default().strength =
             proto::ReadOptions::from(options).strength;
@@ -140,6 +152,7 @@ impl<T: Stateless> Get<T> {
 pub struct Put<T> {
     target: T,
     request: proto::PutRequest,
+    inherited: Inherited,
 }
 
 operation!(Put, proto::PutRequest, PutResult);
@@ -153,7 +166,11 @@ impl<T> Put<T> {
             options: Some(options.into()),
             ..proto::PutRequest::default()
         };
-        Self { target, request }
+        Self {
+            target,
+            request,
+            inherited: Inherited::ALL,
+        }
     }
 
     /// Expires the value this long after the write, measured by the coordinator's clock. Defaults to the bucket's
@@ -199,6 +216,7 @@ impl Put<Batched> {
     pub fn of(bucket: impl Into<String>, key: impl AsRef<[u8]>, value: impl Into<Value>) -> Self {
         Self {
             target: Batched(()),
+            inherited: Inherited::NONE,
             request: proto::PutRequest {
                 key: Some(request::key(bucket, key)),
                 value: Some(value.into().into()),
@@ -232,6 +250,7 @@ impl<T: Stateless> Put<T> {
 pub struct Delete<T> {
     target: T,
     request: proto::DeleteRequest,
+    inherited: Inherited,
 }
 
 operation!(Delete, proto::DeleteRequest, PutResult);
@@ -244,7 +263,11 @@ impl<T> Delete<T> {
             options: Some(options.into()),
             ..proto::DeleteRequest::default()
         };
-        Self { target, request }
+        Self {
+            target,
+            request,
+            inherited: Inherited::ALL,
+        }
     }
 }
 
@@ -260,6 +283,7 @@ impl Delete<Batched> {
     pub fn of(bucket: impl Into<String>, key: impl AsRef<[u8]>) -> Self {
         Self {
             target: Batched(()),
+            inherited: Inherited::NONE,
             request: proto::DeleteRequest {
                 key: Some(request::key(bucket, key)),
                 ..proto::DeleteRequest::default()
@@ -292,6 +316,7 @@ impl<T: Stateless> Delete<T> {
 pub struct Touch<T> {
     target: T,
     request: proto::TouchRequest,
+    inherited: Inherited,
 }
 
 operation!(Touch, proto::TouchRequest, TouchResult);
@@ -309,7 +334,11 @@ impl<T> Touch<T> {
             context: bytes::Bytes::new(),
             options: Some(options.into()),
         };
-        Self { target, request }
+        Self {
+            target,
+            request,
+            inherited: Inherited::ALL,
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Status};
 
-use crate::connection::Connection;
+use crate::connection::{self, Connection};
 use crate::error::{Error, Kind};
 use crate::operation::{Delete, Expiry, Get, Put, Touch, wire_duration};
 use crate::proto::{
@@ -384,8 +384,11 @@ async fn read(
     requests: mpsc::Receiver<PipelineRequest>,
     waiting: &Waiting,
 ) -> Status {
-    let opened = connection
-        .stub()
+    let reservation = match connection.endpoint.pool.reserve().await {
+        Ok(reservation) => reservation,
+        Err(status) => return status,
+    };
+    let opened = connection::stub(reservation.transport.clone())
         .pipeline(ReceiverStream::new(requests))
         .await;
     let mut responses = match opened {

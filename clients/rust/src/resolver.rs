@@ -45,6 +45,19 @@ pub fn last_writer(versions: &[Version]) -> Option<Value> {
         .clone()
 }
 
+/// Keeps the most recently written value. It is a resolver for a typed [`Bucket`](crate::Bucket::resolver). The other
+/// writes are lost.
+///
+/// # Panics
+///
+/// Panics if `values` is empty. A bucket always passes at least one value.
+#[must_use]
+pub fn last_value<T>(mut values: Vec<T>) -> T {
+    values
+        .pop()
+        .expect("a resolver receives at least one value")
+}
+
 /// Returns a resolver that takes the union of values that encode sets. A deletion counts as an empty set. An element
 /// that one writer removed reappears if a concurrent writer still had it.
 ///

@@ -1,5 +1,6 @@
 //! Server streams that resume after an interruption, on another node if one is available.
 
+use std::collections::HashSet;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,10 +12,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, Transport};
 use crate::error::{Error, Kind};
 use crate::retry::{self, Attempts, Budget};
-use crate::{Client, Entry, GetResult, KeyState, proto, request};
+use crate::{Client, Entry, ErrorReason, GetResult, KeyState, defaults, proto, request};
 
 /// A streaming call that can resume after any of its messages.
 pub(crate) trait Resumable: Send + Sync + 'static {
@@ -22,11 +23,16 @@ pub(crate) trait Resumable: Send + Sync + 'static {
 
     fn open(
         &self,
-        connection: &Connection,
+        transport: Transport,
     ) -> impl Future<Output = Result<Streaming<Self::Message>, Status>> + Send;
 
     /// Moves the resume position past `message`. Returns false if the stream is complete.
     fn advance(&mut self, message: &Self::Message) -> bool;
+
+    /// Removes the client's defaults that a linearizable bucket rejects. Returns false if the request has none.
+    fn remove_defaults(&mut self) -> bool {
+        false
+    }
 }
 
 /// The items of a stream that may span several gRPC calls. Dropping this value cancels the current call.
@@ -150,6 +156,8 @@ async fn follow<R: Resumable>(
         Attempts::new(Kind::Read, Budget { attempts, ..budget })
     };
     let mut attempts = fresh_attempts();
+    // The endpoints that have failed since the stream last delivered a message.
+    let mut failed = HashSet::new();
     loop {
         let connected = attempts.connection(&inner.endpoints, None).await;
         if reader.missed(attempts.deadline()) {
@@ -160,6 +168,7 @@ async fn follow<R: Resumable>(
         }
         let failure = match connected {
             Ok(connection) => {
+                let connection = inner.endpoints.least_busy(&failed).unwrap_or(connection);
                 let mut has_moved = false;
                 match forward(&mut request, &connection, &messages, &mut has_moved).await {
                     Ok(()) => return,
@@ -167,6 +176,10 @@ async fn follow<R: Resumable>(
                         if has_moved || reader.missed(attempts.deadline()) {
                             attempts = fresh_attempts();
                         }
+                        if has_moved {
+                            failed.clear();
+                        }
+                        failed.insert(connection.address().to_owned());
                         if has_moved {
                             failure.after_delivery()
                         } else {
@@ -177,6 +190,15 @@ async fn follow<R: Resumable>(
             }
             Err(failure) => failure,
         };
+        if defaults::are_rejected(&failure) && request.remove_defaults() {
+            continue;
+        }
+        // The retry delay of a full node doesn't apply to the other nodes.
+        if failure.reason() == ErrorReason::NodeOverloaded
+            && inner.endpoints.least_busy(&failed).is_some()
+        {
+            continue;
+        }
         if !attempts.pause(&failure).await {
             let failure = failure.after(attempts.made().max(1), false);
             // The receiver may have been dropped.
@@ -193,7 +215,11 @@ async fn forward<R: Resumable>(
     has_moved: &mut bool,
 ) -> Result<(), Error> {
     let failure = |status| retry::failure(Kind::Read, connection, status);
-    let mut stream = request.open(connection).await.map_err(failure)?;
+    let reservation = connection.endpoint.pool.reserve().await.map_err(failure)?;
+    let mut stream = request
+        .open(reservation.transport.clone())
+        .await
+        .map_err(failure)?;
     while let Some(message) = stream.message().await.map_err(failure)? {
         *has_moved = true;
         let is_last = !request.advance(&message);

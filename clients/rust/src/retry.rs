@@ -142,6 +142,20 @@ where
     }
 }
 
+/// Waits for one unary call until `deadline`.
+pub(crate) async fn once<T>(
+    kind: Kind,
+    connection: &Connection,
+    deadline: Instant,
+    call: impl Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+) -> Result<T, Error> {
+    match timeout_at(deadline, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(failure(kind, connection, status)),
+        Err(_) => Err(Error::timed_out(kind, connection.address())),
+    }
+}
+
 /// Converts a call's status to an error, and takes the endpoint out of rotation if its connection broke.
 pub(crate) fn failure(kind: Kind, connection: &Connection, status: tonic::Status) -> Error {
     let error = Error::from_status(kind, connection.address(), status);

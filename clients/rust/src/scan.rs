@@ -9,7 +9,8 @@ use bytes::Bytes;
 use futures_core::Stream;
 use tonic::{Status, Streaming};
 
-use crate::connection::Connection;
+use crate::connection::{self, Transport};
+use crate::defaults::{HasOptions as _, Inherited};
 use crate::proto::scan_request::Content;
 use crate::proto::{ScanRequest, ScanResponse};
 use crate::resumed::{Items, Resumable};
@@ -56,6 +57,7 @@ pub struct ScanProgress {
 pub struct Scan {
     client: Client,
     request: ScanRequest,
+    inherited: Inherited,
 }
 
 impl Client {
@@ -85,6 +87,7 @@ impl Client {
         Scan {
             client: self.clone(),
             request,
+            inherited: Inherited::ALL,
         }
     }
 }
@@ -123,6 +126,7 @@ impl Scan {
     /// Sets the read options. Scans don't support `min_context` or `fallback`.
     pub fn options(mut self, options: ReadOptions) -> Self {
         self.request.options = Some(options.into());
+        self.inherited = Inherited::NONE;
         self
     }
 
@@ -166,7 +170,7 @@ impl Scan {
         self.request.set_content(content);
         ScanResults {
             begun_at: self.request.resume_token.clone(),
-            items: Items::of(self.client, self.request, split),
+            items: Items::of(self.client.clone(), self, split),
         }
     }
 
@@ -181,19 +185,28 @@ impl fmt::Debug for Scan {
     }
 }
 
-impl Resumable for ScanRequest {
+impl Resumable for Scan {
     type Message = ScanResponse;
 
-    async fn open(&self, connection: &Connection) -> Result<Streaming<ScanResponse>, Status> {
-        Ok(connection.stub().scan(self.clone()).await?.into_inner())
+    async fn open(&self, transport: Transport) -> Result<Streaming<ScanResponse>, Status> {
+        Ok(connection::stub(transport)
+            .scan(self.request.clone())
+            .await?
+            .into_inner())
     }
 
     fn advance(&mut self, message: &ScanResponse) -> bool {
         let rows = message.rows.len() as u64;
-        let is_at_limit = self.limit > 0 && rows >= self.limit;
-        self.resume_token = message.resume_token.clone();
-        self.limit = self.limit.saturating_sub(rows);
+        let request = &mut self.request;
+        let is_at_limit = request.limit > 0 && rows >= request.limit;
+        request.resume_token = message.resume_token.clone();
+        request.limit = request.limit.saturating_sub(rows);
         !message.done && !is_at_limit
+    }
+
+    fn remove_defaults(&mut self) -> bool {
+        let relaxed = self.request.without_defaults(self.inherited);
+        relaxed.map(|request| self.request = request).is_some()
     }
 }
 

@@ -92,6 +92,24 @@ pub(crate) fn innermost(status: &Status) -> String {
     }
 }
 
+/// Explains a failure that comes from something other than a node's client port.
+pub(crate) fn hint(status: &Status) -> Option<&'static str> {
+    let cause = innermost(status);
+    // tonic reports the HTTP status in one of two messages, depending on whether the response has a body.
+    if cause.contains("status code 413") || cause.contains("status: 413") {
+        Some(
+            "a proxy limits the size of requests, and counts a whole pipeline as one request; in nginx, set client_max_body_size 0",
+        )
+    } else if cause.contains("frame with invalid size") {
+        // The start of an HTTP/1 response looks like the header of an oversized HTTP/2 frame.
+        Some(
+            "the port doesn't serve gRPC and may be the node's HTTP port; use its client port (7400 by default)",
+        )
+    } else {
+        None
+    }
+}
+
 /// Returns the code's name in the gRPC specification.
 pub(crate) fn code_name(code: Code) -> &'static str {
     match code {
@@ -112,5 +130,22 @@ pub(crate) fn code_name(code: Code) -> &'static str {
         Code::Unavailable => "UNAVAILABLE",
         Code::DataLoss => "DATA_LOSS",
         Code::Unauthenticated => "UNAUTHENTICATED",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// These messages are copied from tonic.
+    #[test]
+    fn a_413_names_the_proxy_setting() {
+        for message in [
+            "grpc-status header missing, mapped from HTTP status code 413",
+            "protocol error: received message with invalid compression flag: 60 (valid flags are 0 and 1) while receiving response with status: 413 Payload Too Large",
+        ] {
+            let hint = hint(&Status::internal(message)).unwrap();
+            assert!(hint.contains("client_max_body_size"));
+        }
     }
 }

@@ -1,15 +1,28 @@
 use std::fmt;
+use std::str::FromStr;
 use std::time::SystemTime;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 
-use crate::{Value, proto};
+use crate::error::Kind;
+use crate::{Error, ErrorReason, Value, proto};
 
 /// An opaque token that records which versions of a key a client has seen.
 ///
 /// Every response includes a context. A write with a context replaces exactly the versions that it covers. A read with
 /// a `min_context` returns a state that includes them. A context is valid for one key in one cluster and is at most 4
-/// KiB long. You can store it or send it to another process as bytes.
+/// KiB long. You can store it or send it to another process as bytes, or as text that is safe in URLs and headers:
+///
+/// ```
+/// use kindred_client::Context;
+///
+/// let context = Context::from_bytes(vec![0xfb, 0xff]);
+/// assert_eq!(context.to_string(), "-_8");
+/// assert_eq!("-_8".parse::<Context>().unwrap(), context);
+/// assert!("".parse::<Context>().is_err() && "[object Object]".parse::<Context>().is_err());
+/// ```
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Context(Bytes);
 
@@ -29,6 +42,31 @@ impl Context {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+}
+
+impl fmt::Display for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&URL_SAFE_NO_PAD.encode(&self.0))
+    }
+}
+
+impl FromStr for Context {
+    type Err = Error;
+
+    /// Parses the text form of a context, which is the same in every client library.
+    fn from_str(text: &str) -> Result<Self, Error> {
+        match URL_SAFE_NO_PAD.decode(text) {
+            Ok(bytes) if !bytes.is_empty() => Ok(Self::from_bytes(bytes)),
+            _ => {
+                let message = "invalid context: pass the unchanged result of Context::to_string";
+                Err(Error::invalid(
+                    Kind::Read,
+                    ErrorReason::ContextInvalid,
+                    message,
+                ))
+            }
+        }
     }
 }
 

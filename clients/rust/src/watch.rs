@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_core::Stream;
 use tonic::{Status, Streaming};
 
-use crate::connection::{Connection, MESSAGE_BYTES_MAX};
+use crate::connection::{MESSAGE_BYTES_MAX, Transport};
 use crate::proto::watch_request::Target;
 use crate::proto::watch_service_client::WatchServiceClient;
 use crate::proto::{WatchRequest, WatchResponse};
@@ -117,7 +117,7 @@ impl Watch {
         self
     }
 
-    /// Starts the watch and returns its events.
+    /// Returns the events. The watch starts when they are first polled.
     pub fn events(self) -> WatchEvents {
         WatchEvents {
             begun_at: self.request.resume_token.clone(),
@@ -160,9 +160,9 @@ fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
 impl Resumable for WatchRequest {
     type Message = WatchResponse;
 
-    async fn open(&self, connection: &Connection) -> Result<Streaming<WatchResponse>, Status> {
-        let mut stub = WatchServiceClient::new(connection.transport.clone())
-            .max_decoding_message_size(MESSAGE_BYTES_MAX);
+    async fn open(&self, transport: Transport) -> Result<Streaming<WatchResponse>, Status> {
+        let mut stub =
+            WatchServiceClient::new(transport).max_decoding_message_size(MESSAGE_BYTES_MAX);
         Ok(stub.watch(self.clone()).await?.into_inner())
     }
 

@@ -194,8 +194,8 @@ async fn direct_routing_reaches_a_replica(cluster: &Cluster) {
 }
 
 #[test]
-fn the_readme_shows_the_cart() {
-    let program = include_str!("../examples/cart.rs");
+fn the_readme_shows_the_profiles_example() {
+    let program = include_str!("../examples/profiles.rs");
     let readme = include_str!("../README.md");
     assert!(readme.contains(&format!("```rust,no_run\n{program}```\n")));
 }
@@ -214,6 +214,7 @@ fn examples_run(cluster: &Cluster) {
             "cart",
             "2 versions raced\nin the cart: bread, butter, eggs, milk",
         ),
+        ("profiles", "theme: \"dark\" }), None]\ndeleted 1"),
         ("session", "each read back at ONE"),
         ("pipeline", "5000 writes"),
         (
@@ -222,7 +223,9 @@ fn examples_run(cluster: &Cluster) {
         ),
     ] {
         let run = Command::new(folder.join(example))
+            .env_clear()
             .env("KINDRED_ENDPOINTS", cluster.endpoints.join(","))
+            .env("KINDRED_ENDPOINT", cluster.endpoints.join(","))
             .output()
             .unwrap();
         let output = String::from_utf8_lossy(&run.stdout);

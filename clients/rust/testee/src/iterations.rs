@@ -10,13 +10,18 @@ use kindred_client::{
 };
 use serde_json::{Value as Json, json};
 use tokio::sync::Mutex as AsyncMutex;
+use tokio::task::JoinSet;
 
 use crate::json::{self, Failure, text};
 use crate::operations::Result;
 
 /// The open scans and watches, by the name that the runner assigned.
 #[derive(Default)]
-pub(crate) struct Iterations(Mutex<HashMap<String, Arc<AsyncMutex<Iteration>>>>);
+pub(crate) struct Iterations {
+    named: Mutex<HashMap<String, Arc<AsyncMutex<Iteration>>>>,
+    /// The watches that stay open until their client closes, by the client's name.
+    held: Mutex<HashMap<String, Vec<WatchEvents>>>,
+}
 
 impl Iterations {
     pub(crate) async fn execute(&self, op: &str, client: Result<Client>, request: &Json) -> Result {
@@ -42,13 +47,32 @@ impl Iterations {
         Ok(json!({}))
     }
 
+    /// Opens `count` watches, and returns when all of them have started.
+    pub(crate) async fn hold(&self, client: &Client, request: &Json) -> Result {
+        let mut starting = JoinSet::new();
+        let prefix = json::bytes(request, "prefix")?;
+        for number in 0..request["count"].as_u64().unwrap_or_default() {
+            let key = [&prefix, number.to_string().as_bytes()].concat();
+            let mut events = client.watch(text(request, "bucket")).key(key).events();
+            starting.spawn(async move { events.next().await.transpose().map(|_| events) });
+        }
+        let started = starting.join_all().await;
+        let mut held = self.held.lock().expect("not poisoned");
+        let held = held.entry(text(request, "client").to_owned()).or_default();
+        for events in started {
+            held.push(events?);
+        }
+        Ok(json!({}))
+    }
+
     /// Drops all scans and watches, which would otherwise keep their client's connections open.
-    pub(crate) fn end(&self) {
+    pub(crate) fn end(&self, client: &str) {
+        self.held.lock().expect("not poisoned").remove(client);
         self.all().clear();
     }
 
     fn all(&self) -> MutexGuard<'_, HashMap<String, Arc<AsyncMutex<Iteration>>>> {
-        self.0.lock().expect("not poisoned")
+        self.named.lock().expect("not poisoned")
     }
 }
 

@@ -123,7 +123,11 @@ pub(crate) fn value(json: &Json) -> Result<Value, Failure> {
 }
 
 /// Returns the enum variant whose proto name is `name` with `prefix` prepended.
-fn variant<E>(prefix: &str, name: &Json, find: fn(&str) -> Option<E>) -> Result<E, Failure> {
+pub(crate) fn variant<E>(
+    prefix: &str,
+    name: &Json,
+    find: fn(&str) -> Option<E>,
+) -> Result<E, Failure> {
     let name = name.as_str().unwrap_or_default();
     find(&format!("{prefix}_{name}"))
         .ok_or_else(|| Failure::Invalid(format!("unknown {prefix} {name}")))

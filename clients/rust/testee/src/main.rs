@@ -2,12 +2,14 @@
 //! response per line to stdout. Responses can come in any order and are matched by ID. It exits when stdin closes.
 
 mod adding;
+mod connect;
 mod iterations;
 mod json;
 mod linearizable;
 mod merge;
 mod operations;
 mod tls;
+mod typed;
 mod update;
 
 use std::collections::HashMap;

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use kindred_client::{
     Client, Delete, Expiry, Get, Lock, Mutation, Pipeline, Placement, Put, Session, Stateless,
@@ -14,8 +13,7 @@ use tokio::task::JoinSet;
 use crate::adding::Adder;
 use crate::iterations::Iterations;
 use crate::json::{self, Failure, bytes, text};
-use crate::tls::own_tls;
-use crate::{linearizable, merge, update};
+use crate::{connect, linearizable, merge, typed, update};
 
 pub(crate) type Result<T = Json> = std::result::Result<T, Failure>;
 
@@ -78,6 +76,9 @@ impl Testee {
             }
             "endAdding" => find(&self.adders, request, "adder")?.end().await,
             "merge" => merge::merge(&self.client(request)?, request).await,
+            "typed" => typed::execute(&self.client(request)?, request).await,
+            "ensureBucket" => typed::ensure_bucket(&self.client(request)?, request).await,
+            "holdWatches" => self.iterations.hold(&self.client(request)?, request).await,
             "batchGet" => self.batch_get(request).await,
             "batchWrite" => self.batch_write(request).await,
             "writeOutcome" => self.write_outcome(request).await,
@@ -94,20 +95,8 @@ impl Testee {
     }
 
     fn connect(&self, request: &Json) -> Result {
-        let endpoints = request["endpoints"].as_array().into_iter().flatten();
-        let mut builder = Client::builder(endpoints.filter_map(Json::as_str))
-            .direct_routing(request["directRouting"] == true);
-        if let Some(ms) = request["timeoutMs"].as_u64() {
-            builder = builder.timeout(Duration::from_millis(ms));
-        }
-        if let Some(attempts) = request["attempts"].as_u64() {
-            builder = builder.attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
-        }
-        if let Some(tls) = own_tls() {
-            builder = builder.tls(tls);
-        }
         let open = Open {
-            client: builder.connect_lazy()?,
+            client: connect::client(request)?,
             in_flight: in_flight(request),
         };
         name(&self.clients, request, "client", open);
@@ -117,7 +106,7 @@ impl Testee {
     fn close(&self, request: &Json) {
         let name = text(request, "client");
         self.clients.lock().expect("not poisoned").remove(name);
-        self.iterations.end();
+        self.iterations.end(name);
     }
 
     fn open_session(&self, request: &Json) -> Result {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::IntoFuture;
+use std::time::Duration;
 
 use kindred_client::{Change, Error, Update, Updated, Value, last_writer, union};
 use serde_json::{Value as Json, json};
@@ -18,6 +19,9 @@ where
     }
     if request["write"].is_object() {
         update = update.write_options(json::write_options(&request["write"])?);
+    }
+    if request["keepExpiry"] == true {
+        update = update.keep_expiry();
     }
     let updated = match text(request, "resolver") {
         "union" => {
@@ -57,7 +61,13 @@ pub(crate) fn change(
         "keep" => |_, _| Change::Keep,
         _ => return Err(Failure::Unknown(format!("unknown function {name:?}"))),
     };
-    Ok(move |current: Option<&Value>| function(current, &argument))
+    let mut pause = request["pauseMs"].as_u64().map(Duration::from_millis);
+    Ok(move |current: Option<&Value>| {
+        if let Some(pause) = pause.take() {
+            tokio::task::block_in_place(|| std::thread::sleep(pause));
+        }
+        function(current, &argument)
+    })
 }
 
 /// Parses a JSON array of strings. Any other value counts as empty.

@@ -1,0 +1,334 @@
+//! Typed buckets, which encode values and resolve siblings for the application.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::task::JoinSet;
+
+use crate::error::Kind;
+use crate::updater::{Merge, UpdateOptions, Updater};
+use crate::{
+    Change, Client, Code, Codec, Error, GetResult, JsonCodec, OperationFuture, Put, Resolver,
+    UnresolvedConflict, Value, Version, delete_range, request,
+};
+
+/// The server's limit on the keys in a batch. A key has at most 1 KiB, so a full batch is within the size limit too.
+const BATCH_KEYS_MAX: usize = 1_000;
+const BATCHES_IN_FLIGHT_MAX: usize = 4;
+
+/// A bucket or group whose values have the type `T`. Created by [`Client::bucket`]. Cloning is cheap.
+///
+/// ```no_run
+/// # async fn example(client: kindred_client::Client) -> Result<(), kindred_client::Error> {
+/// let scores = client.bucket::<u32>("scores").resolver(|all| all.into_iter().max().unwrap_or(0));
+/// scores.put("ann", &10).await?;
+/// scores.update("ann", |best| best.unwrap_or(0).max(12)).await?;
+/// assert_eq!(scores.get_many(["ann", "ben"]).await?, [Some(12), None]);
+/// # Ok(())
+/// # }
+/// ```
+#[must_use = "a bucket does nothing until you call one of its methods"]
+pub struct Bucket<T> {
+    pub(crate) client: Client,
+    pub(crate) name: String,
+    codec: Arc<dyn Codec<T>>,
+    resolver: Option<Resolve<T>>,
+}
+
+enum Resolve<T> {
+    Typed(Arc<dyn Fn(Vec<T>) -> T + Send + Sync>),
+    /// The resolver that the client has for the bucket.
+    Untyped(Arc<dyn Resolver>),
+}
+
+impl Client {
+    /// Returns a handle to a bucket whose values are stored as JSON. To create the bucket, use
+    /// [`ensure_bucket`](Self::ensure_bucket).
+    pub fn bucket<T: Serialize + DeserializeOwned>(&self, name: impl Into<String>) -> Bucket<T> {
+        self.bucket_with_codec(name, JsonCodec)
+    }
+
+    /// Returns a handle to a bucket whose values are stored in the format of `codec`.
+    pub fn bucket_with_codec<T>(&self, name: impl Into<String>, codec: impl Codec<T>) -> Bucket<T> {
+        let name = name.into();
+        let (bucket, _) = request::split_place(name.clone());
+        Bucket {
+            client: self.clone(),
+            name,
+            codec: Arc::new(codec),
+            resolver: self.inner.resolver_of(&bucket).map(Resolve::Untyped),
+        }
+    }
+}
+
+impl<T: 'static> Bucket<T> {
+    /// Sets the function that merges siblings, such as [`last_value`](crate::last_value). Defaults to the bucket's
+    /// [`ClientBuilder::resolver`](crate::ClientBuilder::resolver).
+    ///
+    /// The function receives at least one value, oldest first. Concurrent deletions are left out.
+    pub fn resolver(mut self, resolver: impl Fn(Vec<T>) -> T + Send + Sync + 'static) -> Self {
+        self.resolver = Some(Resolve::Typed(Arc::new(resolver)));
+        self
+    }
+
+    /// Returns the key's value, or `None` if the key is absent. Siblings are merged, but the result isn't written back.
+    ///
+    /// If the key has siblings and there is no resolver, the read fails with a [conflict](Error::conflict).
+    pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<T>, Error> {
+        let found = self.client.get(&self.name, key.as_ref()).await?;
+        self.value_of(key.as_ref(), found)
+    }
+
+    /// Reads any number of keys, and returns their values in the same order. Fails if any key can't be read.
+    pub async fn get_many<K: AsRef<[u8]>>(
+        &self,
+        keys: impl IntoIterator<Item = K>,
+    ) -> Result<Vec<Option<T>>, Error> {
+        let keys: Vec<K> = keys.into_iter().collect();
+        let mut values = Vec::with_capacity(keys.len());
+        for keys in keys.chunks(BATCH_KEYS_MAX * BATCHES_IN_FLIGHT_MAX) {
+            let mut running = JoinSet::new();
+            for (index, keys) in keys.chunks(BATCH_KEYS_MAX).enumerate() {
+                let batch = self
+                    .client
+                    .batch_get(keys.iter().map(|key| (&self.name, key)));
+                running.spawn(async move { (index, batch.await) });
+            }
+            let mut batches = running.join_all().await;
+            batches.sort_by_key(|(index, _)| *index);
+            for (keys, (_, batch)) in keys.chunks(BATCH_KEYS_MAX).zip(batches) {
+                for (key, found) in keys.iter().zip(batch?) {
+                    values.push(self.value_of(key.as_ref(), found?)?);
+                }
+            }
+        }
+        Ok(values)
+    }
+
+    /// Overwrites the key's value and expiration. To change the current value instead, use [`update`](Self::update).
+    pub fn put(&self, key: impl AsRef<[u8]>, value: &T) -> BucketPut {
+        let encoded = self.encode(key.as_ref(), value);
+        BucketPut(encoded.map(|value| self.client.put(&self.name, key, value)))
+    }
+
+    /// Replaces the key's value with the result of `change`, and returns the new value. The key keeps its expiration.
+    ///
+    /// The closure receives the current value, or `None` if the key is absent. It runs again only if its write was
+    /// definitely not applied. In a linearizable bucket, the update is a compare-and-set loop. In other buckets,
+    /// concurrent updates create siblings, which the [resolver](Self::resolver) merges.
+    pub fn update<F>(&self, key: impl AsRef<[u8]>, change: F) -> BucketUpdate<'_, T, F>
+    where
+        F: FnMut(Option<T>) -> T + Send,
+    {
+        BucketUpdate {
+            bucket: self,
+            key: key.as_ref().to_vec(),
+            change,
+            ttl: None,
+        }
+    }
+
+    /// Deletes a key. Deleting an absent key succeeds.
+    pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
+        self.client.delete(&self.name, key).await.map(drop)
+    }
+
+    /// Deletes every key with this prefix, waits until the deletion has finished, and returns the number of keys that
+    /// were deleted. The prefix must not be empty.
+    ///
+    /// The deletion isn't atomic. If it fails with [`Outcome::Unknown`](crate::Outcome::Unknown), some keys may remain,
+    /// and you can call this method again. Dropping the future doesn't stop the deletion.
+    pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
+        if prefix.as_ref().is_empty() {
+            let message = "the prefix is empty: to delete every key, use delete_all";
+            return Err(Error::local(Kind::Write, Code::InvalidArgument, message));
+        }
+        delete_range::run(&self.client, &self.name, prefix.as_ref()).await
+    }
+
+    /// Works like [`delete_prefix`](Self::delete_prefix), but deletes every key that [`list`](Self::list) can return.
+    pub async fn delete_all(&self) -> Result<u64, Error> {
+        delete_range::run(&self.client, &self.name, b"").await
+    }
+
+    pub(crate) fn value_of(&self, key: &[u8], found: GetResult) -> Result<Option<T>, Error> {
+        match (found, &self.resolver) {
+            (GetResult::Absent(_), _) => Ok(None),
+            (GetResult::Found(found), _) => self.decode(key, &found.value).map(Some),
+            (GetResult::Conflict(conflict), Some(resolver)) => {
+                self.merge(key, resolver, &conflict.versions)
+            }
+            (GetResult::Conflict(conflict), None) => {
+                let message = format!(
+                    "{} has siblings, but the bucket has no resolver",
+                    self.describe(key)
+                );
+                let conflict = UnresolvedConflict {
+                    versions: conflict.versions,
+                    context: conflict.context,
+                    applied: false,
+                };
+                Err(Error::unresolved(&message, conflict).with_outcome(None))
+            }
+        }
+    }
+
+    fn merge(
+        &self,
+        key: &[u8],
+        resolver: &Resolve<T>,
+        versions: &[Version],
+    ) -> Result<Option<T>, Error> {
+        match resolver {
+            Resolve::Untyped(resolver) => {
+                let merged = resolver.resolve(versions);
+                merged.map(|value| self.decode(key, &value)).transpose()
+            }
+            Resolve::Typed(resolver) => {
+                let mut versions = Vec::from_iter(versions);
+                versions.sort_by_key(|one| (one.stamp.written_at, one.stamp.dot));
+                let values = versions.iter().filter_map(|one| one.value.as_ref());
+                let values: Vec<T> = values
+                    .map(|value| self.decode(key, value))
+                    .collect::<Result<_, _>>()?;
+                Ok((!values.is_empty()).then(|| resolver(values)))
+            }
+        }
+    }
+
+    fn encode(&self, key: &[u8], value: &T) -> Result<Value, Error> {
+        self.codec.encode(value).map_err(|cause| {
+            let message = format!("can't encode the value of {}: {cause}", self.describe(key));
+            Error::local(Kind::Write, Code::InvalidArgument, message)
+        })
+    }
+
+    fn decode(&self, key: &[u8], value: &Value) -> Result<T, Error> {
+        self.codec
+            .decode(value)
+            .map_err(|cause| self.undecodable(key, &cause))
+    }
+
+    pub(crate) fn undecodable(&self, key: &[u8], cause: &dyn fmt::Display) -> Error {
+        let message = format!("can't decode the value of {}: {cause}", self.describe(key));
+        Error::local(Kind::Read, Code::FailedPrecondition, message)
+    }
+
+    fn describe(&self, key: &[u8]) -> String {
+        format!(
+            "key {:?} in bucket {:?}",
+            String::from_utf8_lossy(key),
+            self.name
+        )
+    }
+}
+
+impl<T> Clone for Bucket<T> {
+    fn clone(&self) -> Self {
+        Self {
+            client: self.client.clone(),
+            name: self.name.clone(),
+            codec: Arc::clone(&self.codec),
+            resolver: self.resolver.as_ref().map(|resolver| match resolver {
+                Resolve::Typed(resolver) => Resolve::Typed(Arc::clone(resolver)),
+                Resolve::Untyped(resolver) => Resolve::Untyped(Arc::clone(resolver)),
+            }),
+        }
+    }
+}
+
+impl<T> fmt::Debug for Bucket<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bucket")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// A write of one value, created by [`Bucket::put`]. Use `.await` to run it.
+#[derive(Debug)]
+#[must_use = "an operation does nothing until it is awaited"]
+pub struct BucketPut(Result<Put<Client>, Error>);
+
+impl BucketPut {
+    /// Expires the value this long after the write. Defaults to the bucket's setting.
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self(self.0.map(|put| put.ttl(ttl)))
+    }
+}
+
+impl IntoFuture for BucketPut {
+    type Output = Result<(), Error>;
+    type IntoFuture = OperationFuture<()>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.0?.await.map(drop) })
+    }
+}
+
+/// A read-modify-write operation, created by [`Bucket::update`]. Use `.await` to run it.
+#[must_use = "an operation does nothing until it is awaited"]
+pub struct BucketUpdate<'a, T, F> {
+    bucket: &'a Bucket<T>,
+    key: Vec<u8>,
+    change: F,
+    ttl: Option<Duration>,
+}
+
+impl<T, F> BucketUpdate<'_, T, F> {
+    /// Expires the value this long after the write. By default, an existing key keeps its expiration, and a new key
+    /// gets the bucket's default TTL.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.ttl = Some(ttl);
+        self
+    }
+}
+
+impl<'a, T: 'static, F: FnMut(Option<T>) -> T + Send + 'a> IntoFuture for BucketUpdate<'a, T, F> {
+    type Output = Result<T, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send + 'a>>;
+
+    fn into_future(mut self) -> Self::IntoFuture {
+        Box::pin(async move {
+            let (bucket, key) = (self.bucket, self.key.as_slice());
+            let merge = bucket.resolver.as_ref().map(|resolver| -> Merge<'_> {
+                Box::new(move |versions| {
+                    let merged = bucket.merge(key, resolver, versions)?;
+                    merged.map(|value| bucket.encode(key, &value)).transpose()
+                })
+            });
+            let options = UpdateOptions {
+                ttl: self.ttl,
+                keep_expiry: true,
+                ..UpdateOptions::default()
+            };
+            let mut written = Value::default();
+            let updated = Updater::new(
+                &bucket.client,
+                request::key(&bucket.name, key),
+                merge,
+                options,
+            )
+            .run(None, |current| {
+                let current = current.map(|value| bucket.decode(key, value)).transpose()?;
+                written = bucket.encode(key, &(self.change)(current))?;
+                Ok(Change::Put(written.clone()))
+            })
+            .await?;
+            // The key has no value if another client deleted it right after this write.
+            bucket.decode(key, &updated.value.unwrap_or(written))
+        })
+    }
+}
+
+impl<T, F> fmt::Debug for BucketUpdate<'_, T, F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BucketUpdate")
+            .field("bucket", self.bucket)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,106 @@
+//! Range deletions, which run in the background on one node.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::sleep;
+
+use crate::backoff::Backoff;
+use crate::connection::Connection;
+use crate::error::Kind;
+use crate::proto::long_running::State;
+use crate::proto::operation_service_client::OperationServiceClient;
+use crate::proto::{GetOperationRequest, KeyRange, LongRunning, StartDeleteRequest};
+use crate::retry::{self, Attempts, Budget};
+use crate::{Client, Code, Error, ErrorReason, Outcome, request};
+
+const POLL_FIRST: Duration = Duration::from_millis(10);
+const POLL_MAX: Duration = Duration::from_millis(500);
+
+/// Deletes the keys with `prefix` in a bucket or group, and returns their number.
+pub(crate) async fn run(client: &Client, place: &str, prefix: &[u8]) -> Result<u64, Error> {
+    let request = StartDeleteRequest {
+        range: Some(KeyRange {
+            prefix: Bytes::copy_from_slice(prefix),
+            ..request::key_range(place.to_owned())
+        }),
+        whole_bucket: prefix.is_empty(),
+        ..StartDeleteRequest::default()
+    };
+    let (connection, mut operation) = start(client, &request).await?;
+    let partial = |error: Error| error.with_outcome(Some(Outcome::Unknown));
+    let mut backoff = Backoff::new(POLL_FIRST, POLL_MAX);
+    while operation.state() == State::Running {
+        sleep(backoff.next_delay()).await;
+        operation = poll(client, &connection, &operation.id)
+            .await
+            .map_err(partial)?;
+    }
+    if let Some(status) = operation.error {
+        return Err(partial(Error::from_item(
+            Kind::Write,
+            connection.address(),
+            status,
+        )));
+    }
+    let count = |name: &str| operation.counters.get(name).copied().unwrap_or_default();
+    let deleted = count("keys_deleted");
+    let problem = match (operation.state(), count("keys_left")) {
+        (State::Done, 0) => return Ok(deleted),
+        (State::Done, left) => {
+            format!("{left} changed during the deletion or had too few replicas")
+        }
+        _ => "the deletion was canceled".to_owned(),
+    };
+    let message = format!("deleted {deleted} keys, but {problem}: run the deletion again");
+    Err(partial(Error::local(Kind::Write, Code::Aborted, message)))
+}
+
+async fn start(
+    client: &Client,
+    request: &StartDeleteRequest,
+) -> Result<(Connection, LongRunning), Error> {
+    let mut attempts = Attempts::new(Kind::Write, until_timeout(client));
+    loop {
+        let error = match attempts.connection(&client.inner.endpoints, None).await {
+            Ok(connection) => {
+                let mut stub = OperationServiceClient::new(connection.transport.clone());
+                let call = stub.start_delete(request.clone());
+                match retry::once(Kind::Write, &connection, attempts.deadline(), call).await {
+                    Ok(started) => return Ok((connection, started.operation.unwrap_or_default())),
+                    Err(error) => error,
+                }
+            }
+            Err(error) => error,
+        };
+        // A node runs one deletion at a time, so wait for it or try another node.
+        let is_busy = error.reason() == ErrorReason::OperationRunning;
+        let error = error.transient_if(is_busy);
+        // Don't start a second deletion while the first may be running. The first could outlast this call and delete
+        // later writes.
+        if error.outcome() == Some(Outcome::Unknown) || !attempts.pause(&error).await {
+            return Err(error.after(attempts.made(), false));
+        }
+    }
+}
+
+/// Reads the state of an operation. Only the node that runs the operation knows it, so every attempt goes to that node.
+async fn poll(client: &Client, connection: &Connection, id: &str) -> Result<LongRunning, Error> {
+    let mut attempts = Attempts::new(Kind::Read, until_timeout(client));
+    let mut stub = OperationServiceClient::new(connection.transport.clone());
+    loop {
+        let call = stub.get_operation(GetOperationRequest { id: id.to_owned() });
+        match retry::once(Kind::Read, connection, attempts.deadline(), call).await {
+            Ok(response) => return Ok(response.operation.unwrap_or_default()),
+            Err(error) if attempts.pause(&error).await => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn until_timeout(client: &Client) -> Budget {
+    Budget {
+        attempts: u32::MAX,
+        ..client.inner.budget()
+    }
+}

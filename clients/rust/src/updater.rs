@@ -1,0 +1,350 @@
+//! The read-modify-write loop behind every update.
+
+use std::time::{Duration, SystemTime};
+
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+use crate::defaults::{self, Inherited};
+use crate::error::{Error, Outcome, UnresolvedConflict};
+use crate::operation::wire_duration;
+use crate::proto::{self, ErrorReason, put_request};
+use crate::retry::Budget;
+use crate::{
+    Change, Client, ConsistencyLevel, Context, GetResult, PutResult, ReadOptions, Updated, Value,
+    Version, WriteOptions,
+};
+
+/// Merges siblings. Unlike a [`Resolver`](crate::Resolver), it can fail, because a typed bucket must decode them.
+pub(crate) type Merge<'a> =
+    Box<dyn Fn(&[Version]) -> Result<Option<Value>, Error> + Send + Sync + 'a>;
+
+#[derive(Default)]
+pub(crate) struct UpdateOptions {
+    pub(crate) read: ReadOptions,
+    pub(crate) write: Option<WriteOptions>,
+    pub(crate) ttl: Option<Duration>,
+    pub(crate) keep_expiry: bool,
+}
+
+/// Returns the expiry that preserves the expiration of the values in `found`, or `None` if there are no values.
+///
+/// The server's `keep_expiry` looks at the values that the write replaces. If they expired or were replaced after the
+/// read, the write would never expire, so this function prefers an explicit time. A linearizable write doesn't need one,
+/// because it fails if the key has changed.
+fn kept_expiry(found: &GetResult) -> Option<put_request::Expiry> {
+    let times: Option<Vec<SystemTime>> = match found {
+        GetResult::Absent(_) => return None,
+        GetResult::Found(found) if found.revision.is_some() => None,
+        GetResult::Found(found) => found.stamp.expire_time.map(|time| vec![time]),
+        GetResult::Conflict(conflict) => {
+            let values = conflict.versions.iter().filter(|one| !one.is_deleted());
+            values.map(|one| one.stamp.expire_time).collect()
+        }
+    };
+    Some(match times.into_iter().flatten().max() {
+        Some(latest) => put_request::Expiry::ExpireTime(latest.into()),
+        None => put_request::Expiry::KeepExpiry(true),
+    })
+}
+
+/// Returns true if the write definitely lost to a concurrent write, so the update can start over.
+fn is_lost_race(error: &Error) -> bool {
+    error.outcome() == Some(Outcome::NotApplied)
+        && matches!(
+            error.reason(),
+            ErrorReason::TooManySiblings
+                | ErrorReason::Conflict
+                | ErrorReason::KeyExists
+                | ErrorReason::ContextNotReached
+        )
+}
+
+/// Runs the steps of an update on one key.
+pub(crate) struct Updater<'a> {
+    client: &'a Client,
+    key: proto::Key,
+    resolver: Option<Merge<'a>>,
+    read: ReadOptions,
+    write: WriteOptions,
+    inherited: Inherited,
+    ttl: Option<Duration>,
+    keep_expiry: bool,
+    /// The time and attempt limits for the whole update.
+    budget: Budget,
+}
+
+impl<'a> Updater<'a> {
+    pub(crate) fn new(
+        client: &'a Client,
+        key: proto::Key,
+        resolver: Option<Merge<'a>>,
+        options: UpdateOptions,
+    ) -> Self {
+        let (write, inherited) = match options.write {
+            Some(write) => (write, Inherited::NONE),
+            None => (client.inner.write.clone(), Inherited::ALL),
+        };
+        Self {
+            client,
+            key,
+            resolver,
+            read: options.read.or_consistency(ConsistencyLevel::Quorum),
+            write,
+            inherited,
+            ttl: options.ttl,
+            keep_expiry: options.keep_expiry,
+            budget: client.inner.budget(),
+        }
+    }
+
+    /// Runs the update, starting from a state that includes `seen`.
+    pub(crate) async fn run(
+        &self,
+        seen: Option<Context>,
+        mut change: impl FnMut(Option<&Value>) -> Result<Change, Error> + Send,
+    ) -> Result<Updated, Error> {
+        self.read.check_complete()?;
+        let not_applied = |error: Error| error.with_outcome(Some(Outcome::NotApplied));
+        let mut races = Races::until(self.budget.deadline);
+        loop {
+            races.begin_round();
+            let found = self.read(seen.as_ref()).await?;
+            let versions = match &found {
+                GetResult::Conflict(conflict) => conflict.versions.clone(),
+                _ => Vec::new(),
+            };
+            let expiry = match self.ttl {
+                Some(ttl) => Some(put_request::Expiry::Ttl(wire_duration(ttl))),
+                None => kept_expiry(&found).filter(|_| self.keep_expiry),
+            };
+            let current = self.resolve(found, false).map_err(not_applied)?;
+            let value = match change(current.value.as_ref()).map_err(not_applied)? {
+                Change::Keep => return Ok(current),
+                Change::Put(value) => Some(value),
+                Change::Delete => None,
+            };
+            let options = self.write.clone();
+            match self
+                .write(value.clone(), &current.context, expiry, options)
+                .await
+            {
+                Ok(written) => return self.resolve_siblings(value, written, races).await,
+                Err(error) if is_lost_race(&error) => {
+                    if races.lost + 1 >= self.client.inner.update_attempts || !races.pause().await {
+                        return Err(error.after_lost_races(UnresolvedConflict {
+                            versions,
+                            context: current.context,
+                            applied: false,
+                        }));
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn read(
+        &self,
+        seen: Option<&Context>,
+    ) -> impl Future<Output = Result<GetResult, Error>> + Send {
+        let mut options = self.read.clone();
+        if let Some(context) = seen {
+            options = options.min_context(context.clone());
+        }
+        let request = proto::GetRequest {
+            key: Some(self.key.clone()),
+            options: Some(options.into()),
+        };
+        self.client.call_within(request, self.budget)
+    }
+
+    async fn write(
+        &self,
+        value: Option<Value>,
+        context: &Context,
+        expiry: Option<put_request::Expiry>,
+        options: WriteOptions,
+    ) -> Result<PutResult, Error> {
+        let key = Some(self.key.clone());
+        let context = context.as_bytes().clone();
+        let options = Some(options.into());
+        if let Some(value) = value {
+            let request = proto::PutRequest {
+                key,
+                value: Some(value.into()),
+                causality: Some(put_request::Causality::Context(context)),
+                expiry,
+                options,
+                ..proto::PutRequest::default()
+            };
+            let send = |request| self.client.call_within(request, self.budget);
+            defaults::send(request, self.inherited, send).await
+        } else {
+            let request = proto::DeleteRequest {
+                key,
+                causality: Some(proto::delete_request::Causality::Context(context)),
+                options,
+                ..proto::DeleteRequest::default()
+            };
+            let send = |request| self.client.call_within(request, self.budget);
+            defaults::send(request, self.inherited, send).await
+        }
+    }
+
+    /// Reduces a read result to at most one value.
+    fn resolve(&self, found: GetResult, applied: bool) -> Result<Updated, Error> {
+        match found {
+            GetResult::Found(found) => Ok(Updated {
+                value: Some(found.value),
+                context: found.context,
+                versions_held: 1,
+            }),
+            GetResult::Absent(absent) => Ok(Updated {
+                value: None,
+                context: absent.context,
+                versions_held: 0,
+            }),
+            GetResult::Conflict(conflict) => match &self.resolver {
+                Some(resolver) => Ok(Updated {
+                    value: resolver(&conflict.versions)?,
+                    context: conflict.context,
+                    versions_held: held(&conflict.versions),
+                }),
+                None => Err(Error::unresolved(
+                    "the key has several versions, but no resolver is configured",
+                    UnresolvedConflict {
+                        versions: conflict.versions,
+                        context: conflict.context,
+                        applied,
+                    },
+                )),
+            },
+        }
+    }
+
+    /// Merges the siblings that remain after this update's write raced with other writes.
+    ///
+    /// If another writer has already seen this update's write, this update stops and leaves the merge to that writer.
+    /// This rule ensures that racing updates don't keep merging forever, and that the last one to finish leaves a
+    /// single version.
+    async fn resolve_siblings(
+        &self,
+        value: Option<Value>,
+        written: PutResult,
+        mut races: Races,
+    ) -> Result<Updated, Error> {
+        let mut ours = written.dot;
+        let mut updated = Updated {
+            value,
+            context: written.context,
+            versions_held: written.versions_held,
+        };
+        if self.resolver.is_none() {
+            return Ok(updated);
+        }
+        for _ in 0..self.client.inner.update_attempts {
+            // The pause lets one of the concurrent updates resolve the siblings for all of them.
+            if updated.versions_held <= 1 || !races.pause().await {
+                return Ok(updated);
+            }
+            races.begin_round();
+            let mut conflict = UnresolvedConflict {
+                versions: Vec::new(),
+                context: updated.context.clone(),
+                applied: true,
+            };
+            let found = match self.read(Some(&updated.context)).await {
+                Ok(found) => found,
+                Err(error) if error.code() == Code::DeadlineExceeded => return Ok(updated),
+                Err(error) => return Err(error.after_applied(conflict)),
+            };
+            if let GetResult::Conflict(found) = &found {
+                conflict.versions.clone_from(&found.versions);
+                conflict.context = found.context.clone();
+            }
+            let expiry = kept_expiry(&found);
+            updated = self
+                .resolve(found, true)
+                .map_err(|error| error.after_applied(conflict.clone()))?;
+            let seen = |version: &Version| version.stamp.clock.covers(ours);
+            if updated.versions_held <= 1 || conflict.versions.iter().any(seen) {
+                return Ok(updated);
+            }
+            // This write needs a new request ID, because the first write used the caller's ID.
+            let options = self.write.clone().without_request_id();
+            let value = updated.value.clone();
+            match self.write(value, &updated.context, expiry, options).await {
+                Ok(written) => {
+                    ours = written.dot;
+                    updated.context = written.context;
+                    updated.versions_held = written.versions_held;
+                }
+                // Another writer won the race, so read again.
+                Err(error) if is_lost_race(&error) => {}
+                Err(error) if error.code() == Code::DeadlineExceeded => return Ok(updated),
+                Err(error) => return Err(error.after_applied(conflict)),
+            }
+        }
+        if updated.versions_held <= 1 {
+            return Ok(updated);
+        }
+        let found = self.read(Some(&updated.context)).await;
+        let versions = match found {
+            Ok(GetResult::Conflict(conflict)) => conflict.versions,
+            Ok(found) => return self.resolve(found, true),
+            Err(_) => Vec::new(),
+        };
+        Err(Error::unresolved(
+            "the update was applied, but concurrent writes kept creating siblings",
+            UnresolvedConflict {
+                versions,
+                context: updated.context,
+                applied: true,
+            },
+        ))
+    }
+}
+
+/// The backoff state of an update that competes with other writers.
+struct Races {
+    lost: u32,
+    round_began: Instant,
+    deadline: Instant,
+}
+
+impl Races {
+    fn until(deadline: Instant) -> Self {
+        Self {
+            lost: 0,
+            round_began: Instant::now(),
+            deadline,
+        }
+    }
+
+    /// Records the start of a read-write round.
+    fn begin_round(&mut self) {
+        self.round_began = Instant::now();
+    }
+
+    /// Waits for a random delay that grows with each lost race, so that the writers don't collide again. Returns false
+    /// if there is no time left.
+    ///
+    /// Writers collide when their read-write rounds overlap, so the maximum delay starts at the duration of one round.
+    async fn pause(&mut self) -> bool {
+        let longest = self.round_began.elapsed() * (1 << self.lost.min(10));
+        self.lost += 1;
+        let delay = longest.min(PAUSE_MAX).mul_f64(rand::random());
+        if Instant::now() + delay >= self.deadline {
+            return false;
+        }
+        sleep(delay).await;
+        true
+    }
+}
+
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+fn held(versions: &[Version]) -> u32 {
+    u32::try_from(versions.len()).unwrap_or(u32::MAX)
+}
