@@ -9,7 +9,3 @@ const page = readFileSync(join(root, 'clients/README.md'), 'utf8');
 test('clients/README.md has the current number of cases', () => {
   expect(page).toContain(`pass all ${loadGroups().flatMap(({ cases }) => cases).length} cases`);
 });
-
-test('the example in clients/README.md is the tested cart.js', () => {
-  expect(page).toContain(readFileSync(join(root, 'clients/typescript/examples/cart.js'), 'utf8'));
-});

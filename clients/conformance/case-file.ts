@@ -10,6 +10,7 @@ import type { ScriptedReply } from './scripted-node.ts';
 import type { Json, JsonObject } from './template.ts';
 
 export type NodeName = 'n1' | 'n2' | 'n3';
+export type ExtraVerb = 'inspect' | 'administer';
 export type Expected = { readonly ok: Json } | { readonly error: Json };
 
 interface Checked {
@@ -105,6 +106,8 @@ interface CaseOfFile {
    * other step runs for each client in turn. Don't use it if a step must follow another within a time limit.
    */
   readonly shared?: true | undefined;
+  /** Permissions that the client needs in addition to reading, writing and deleting. */
+  readonly needs?: readonly ExtraVerb[] | undefined;
   readonly steps: readonly Step[];
 }
 
@@ -226,6 +229,7 @@ const groupShape: z.ZodType<GroupOfFile> = z.strictObject({
         because: z.string().optional(),
         down: z.array(nodeName).optional(),
         shared: z.literal(true).optional(),
+        needs: z.array(z.enum(['inspect', 'administer'])).optional(),
         steps: z.array(step).min(1),
       }),
     )

@@ -25,6 +25,7 @@ export async function runCase(
   try {
     // Cleanup after the previous case doesn't count toward this case's time.
     await bed.arrange(testCase.down ?? []);
+    if (testCase.needs !== undefined) await bed.permit(testCase.needs);
   } catch (error) {
     const problem = `the cluster did not recover: ${(error as Error).message}\n${bed.logs(5)}`;
     return testees.map(() => ({ problem, ms: 0 }));
@@ -34,6 +35,7 @@ export async function runCase(
   for (const [index, step] of testCase.steps.entries())
     await run.step(step, `step ${index + 1}, ${nameOf(step)}`);
   const problems = await run.end();
+  if (testCase.needs !== undefined) await bed.permit([]);
   return problems.map((problem) => ({ problem, ms: performance.now() - startedMs }));
 }
 

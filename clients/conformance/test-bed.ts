@@ -19,14 +19,19 @@ import {
   plainEnvironment,
   type TesteeEnvironment,
 } from './bed-certificates.ts';
-import type { NodeName } from './case-file.ts';
+import type { ExtraVerb, NodeName } from './case-file.ts';
 import { FaultProxy } from './fault-proxy.ts';
 import { type Change, MemberChanges } from './member-changes.ts';
 import { ScriptedNode } from './scripted-node.ts';
 
-/** Enables access control. Clients under test may use keys and create buckets, and the test bed is an admin. */
-async function enforcePermissions(channel: Channel): Promise<void> {
-  const verbs = [Verb.VERB_READ, Verb.VERB_WRITE, Verb.VERB_DELETE, Verb.VERB_ADMINISTER];
+const extraVerbs: Readonly<Record<ExtraVerb, Verb>> = {
+  inspect: Verb.VERB_INSPECT,
+  administer: Verb.VERB_ADMINISTER,
+};
+
+/** Enables access control. Clients under test may read, write, delete and use the `extra` verbs. The test bed is an admin. */
+async function enforcePermissions(channel: Channel, extra: readonly ExtraVerb[] = []): Promise<void> {
+  const verbs = [Verb.VERB_READ, Verb.VERB_WRITE, Verb.VERB_DELETE, ...extra.map((name) => extraVerbs[name])];
   const grants = [{ verbs, bucket: '*', keyPrefix: new Uint8Array(0) }];
   const identity = (name: string, role: string): NonNullable<AccessChange['change']> => ({
     $case: 'identity',
@@ -192,6 +197,11 @@ export class TestBed {
         node.signal('SIGTERM');
         return;
     }
+  }
+
+  /** Sets the permissions that the clients have in addition to reading, writing and deleting. A plaintext cluster allows everything. */
+  async permit(extra: readonly ExtraVerb[]): Promise<void> {
+    if (this.environment !== plainEnvironment) await enforcePermissions(this.node('n1').channel, extra);
   }
 
   /** Resolves when the change has ended. */
