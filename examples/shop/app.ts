@@ -26,7 +26,12 @@ export function createApp({ carts, stock, feed, sessions }: Shop): Express {
   const app = express();
   app.use(express.static(join(import.meta.dirname, 'public')));
   app.get('/feed', (_request, response) => feed.subscribe(response));
-  app.use('/api', session(sessions));
+  app.use('/api', session(sessions), (request, _response, next) => {
+    if (request.session.shopper !== undefined) return next();
+    request.session.shopper = randomUUID();
+    // Save the new session first, so that a failed save can't leave a cart without an owner.
+    request.session.save(next);
+  });
 
   app.get('/api/me', async (request, response) => {
     const shopper = shopperOf(request);
@@ -63,10 +68,8 @@ export function createApp({ carts, stock, feed, sessions }: Shop): Express {
   return app;
 }
 
-/** Returns the visitor's ID. A visitor's first request creates the ID and the session. */
 function shopperOf({ session }: Pick<Request, 'session'>): string {
-  session.shopper ??= randomUUID();
-  return session.shopper;
+  return session.shopper as string;
 }
 
 function itemOf({ product, id }: { readonly product: string; readonly id: string }): string {

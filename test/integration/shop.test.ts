@@ -47,10 +47,17 @@ class Browser {
 async function startShop(endpoints: readonly string[]): Promise<{ url: string; stop(): Promise<void> }> {
   const [, condition = '', script] = shopManifest.scripts.start.split(' ');
   const environment = { KINDRED_ENDPOINT: `kindred://${endpoints}`, PORT: '0', SESSION_SECRET: 'secret' };
-  const shop = new Conversation(process.execPath, [condition, `examples/shop/${script}`], environment);
-  onTestFinished(() => shop.end('SIGKILL'));
-  const before = await shop.until((line) => line.startsWith('The shop is open'), 0);
-  return { url: shop.lines[before.length]?.split(' ').at(-1) as string, stop: () => shop.end('SIGKILL') };
+  // The shop exits if its setup times out, which can happen on a busy machine.
+  for (let attempt = 1; ; attempt++) {
+    const shop = new Conversation(process.execPath, [condition, `examples/shop/${script}`], environment);
+    onTestFinished(() => shop.end('SIGKILL'));
+    try {
+      const before = await shop.until((line) => line.startsWith('The shop is open'), 0);
+      return { url: shop.lines[before.length]?.split(' ').at(-1) as string, stop: () => shop.end('SIGKILL') };
+    } catch (error) {
+      if (attempt === 3 || !String(error).includes('KindredError')) throw error;
+    }
+  }
 }
 
 /** Returns a list that receives a product's quantity from each event of the feed. */
