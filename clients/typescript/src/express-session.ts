@@ -6,6 +6,7 @@ import { checkAdapterOptions } from './adapter-options.ts';
 import type { Client } from './client.ts';
 import { InvalidArgument, KindredError } from './error.ts';
 import type { KeyState } from './found-key.ts';
+import { bucketOf } from './group.ts';
 import type { Resolver } from './resolver.ts';
 import { deletion, type UpdateFunction } from './update.ts';
 import { Value } from './value.ts';
@@ -15,10 +16,7 @@ import { compareWritten, type ValueVersion, type Version } from './version.ts';
 export interface KindredStoreOptions {
   /** The client to use. The store doesn't close it. */
   readonly client: Client;
-  /**
-   * The bucket, which must keep siblings or be linearizable. In a last-write-wins bucket, a request that runs during a logout can
-   * restore the session. Default: `default`.
-   */
+  /** The bucket, which must keep siblings or be linearizable. Default: `default`. */
   readonly bucket?: string | undefined;
   /** The prefix of every key. `clear` deletes all keys with this prefix. Default: `session/`. */
   readonly prefix?: string | undefined;
@@ -39,6 +37,7 @@ export class KindredStore extends Store {
   readonly #ttlMs: number;
   /** The sessions that were read from the store. Saving one of them must not re-create it after it has been destroyed. */
   readonly #loaded = new WeakSet<SessionData>();
+  #isBucketChecked = false;
 
   constructor(options: KindredStoreOptions) {
     super();
@@ -70,7 +69,8 @@ export class KindredStore extends Store {
     finish(callback, async () => {
       // Serialize before the first await, because the request can continue to change the session.
       const text = JSON.stringify(session);
-      await this.#update(id, this.#ttlMsOf(session), (current) => {
+      await this.#update(id, this.#ttlMsOf(session), async (current) => {
+        await this.#checkBucket();
         if (current === undefined && this.#loaded.has(session)) return undefined;
         const metadata = { generation: String(generationOf(current) + 1) };
         return new Value(text, { contentType: 'application/json', metadata });
@@ -134,6 +134,25 @@ export class KindredStore extends Store {
       }
       await destroyAll();
     });
+  }
+
+  /**
+   * Rejects a last-write-wins bucket, in which a touch can overwrite a concurrent logout or save. Call this only after a read has
+   * shown that the bucket exists, so that `ensureBucket` just compares the conflict policy.
+   */
+  async #checkBucket(): Promise<void> {
+    if (this.#isBucketChecked) return;
+    try {
+      await this.#client.ensureBucket(bucketOf(this.#bucket), { conflictPolicy: 'LAST_WRITE_WINS' });
+    } catch (error) {
+      if (!(error instanceof KindredError && error.detail?.field === 'conflictPolicy')) throw error;
+      this.#isBucketChecked = true;
+      return;
+    }
+    throw new InvalidArgument(
+      'bucket',
+      `"${this.#bucket}" is a last-write-wins bucket, which can lose a logout; use a bucket that keeps siblings or is linearizable`,
+    ).toError(true);
   }
 
   #destroy(id: string): Promise<void> {

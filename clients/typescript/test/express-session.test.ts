@@ -1,0 +1,215 @@
+import { once } from 'node:events';
+import type { AddressInfo } from 'node:net';
+import { promisify } from 'node:util';
+import express from 'express';
+import session, { type CookieOptions, type SessionData } from 'express-session';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { KindredStore, type KindredStoreOptions } from '../src/express-session.ts';
+import { Value } from '../src/index.ts';
+import type { TestServer } from '../src/test-server.ts';
+import { startServer } from './support/test-server.ts';
+
+declare module 'express-session' {
+  interface SessionData {
+    user?: string;
+  }
+}
+
+const hourMs = 3_600_000;
+let server: TestServer;
+let sites = 0;
+
+beforeAll(async () => {
+  server = await startServer();
+  await server.client.ensureBucket('linearizable', { conflictPolicy: 'LINEARIZABLE' });
+});
+
+afterAll(() => server?.stop());
+
+/** Starts an Express application with its own key prefix. `/slow` waits until the test releases it. */
+async function startSite(options: Partial<KindredStoreOptions>, cookie: CookieOptions = { maxAge: hourMs }) {
+  const prefix = `site-${++sites}/`;
+  const store = new KindredStore({ client: server.client, prefix, ...options });
+  const slow = { entered: Promise.withResolvers<void>(), released: Promise.withResolvers<void>() };
+  const listener = express()
+    .use(session({ store, cookie, secret: 'test', resave: false, saveUninitialized: false }))
+    .get('/user', (request, response) => response.send(request.session.user ?? 'nobody'))
+    .get('/id', (request, response) => response.send(request.sessionID))
+    .get('/logout', (request, response) => request.session.destroy((error) => response.send(error ?? 'bye')))
+    .get('/login/:user', (request, response) => {
+      request.session.user = request.params.user;
+      response.send('hello');
+    })
+    .get('/slow{/:user}', async (request, response) => {
+      slow.entered.resolve();
+      await slow.released.promise;
+      if (request.params.user !== undefined) request.session.user = request.params.user;
+      response.send('done');
+    })
+    .listen(0, '127.0.0.1');
+  await once(listener, 'listening');
+  onTestFinished(() => listener[Symbol.asyncDispose]());
+  const origin = `http://127.0.0.1:${(listener.address() as AddressInfo).port}`;
+  /** Logs in, and returns a function that sends requests with the session's cookie. */
+  const logIn = async (user: string): Promise<(path: string) => Promise<string>> => {
+    const response = await fetch(`${origin}/login/${user}`);
+    expect(await response.text()).toBe('hello');
+    const headers = { cookie: response.headers.get('set-cookie')?.split(';')[0] ?? '' };
+    return async (path) => (await fetch(origin + path, { headers })).text();
+  };
+  return {
+    prefix,
+    store,
+    slow,
+    logIn,
+    get: promisify(store.get.bind(store)),
+    all: promisify(store.all.bind(store)),
+    length: promisify(store.length.bind(store)),
+    clear: promisify(store.clear.bind(store)),
+  };
+}
+
+function sessionData(user: string, expires?: Date): SessionData {
+  return { user, cookie: { originalMaxAge: null, expires } };
+}
+
+describe.each(['default', 'linearizable'])('in the bucket %s', (bucket) => {
+  test('keeps the sessions of two users apart until one logs out', async () => {
+    const { logIn } = await startSite({ bucket });
+    const [ann, ben] = [await logIn('ann'), await logIn('ben')];
+    await ben('/login/benjamin');
+    expect([await ann('/user'), await ben('/user')]).toEqual(['ann', 'benjamin']);
+    expect(await ann('/logout')).toBe('bye');
+    expect([await ann('/user'), await ben('/user')]).toEqual(['nobody', 'benjamin']);
+  });
+
+  test.each([
+    ['touches', '/slow'],
+    ['saves', '/slow/eve'],
+  ])("a request that %s the session after a logout doesn't restore it", async (_, path) => {
+    const { logIn, slow, length } = await startSite({ bucket });
+    const ann = await logIn('ann');
+    const request = ann(path);
+    await slow.entered.promise;
+    await ann('/logout');
+    slow.released.resolve();
+    await request;
+    expect(await ann('/user')).toBe('nobody');
+    expect(await length()).toBe(0);
+  });
+
+  test('lists, counts and clears only its own sessions', async () => {
+    const { store, all, length, clear } = await startSite({ bucket });
+    await server.client.put(bucket, 'unrelated', 'kept');
+    const users = Array.from({ length: 40 }, (_, place) => `user-${place}`);
+    await Promise.all(users.map((user) => promisify(store.set.bind(store))(user, sessionData(user))));
+    expect(await length()).toBe(40);
+    expect(await all()).toEqual(Object.fromEntries(users.map((user) => [user, sessionData(user)])));
+    await clear();
+    expect(await all()).toEqual({});
+    expect((await server.client.get(bucket, 'unrelated')).state).toBe('found');
+  });
+});
+
+describe('expiry', () => {
+  test.each([
+    ["the cookie's maxAge", {}, { maxAge: hourMs }],
+    ['ttlMs if the cookie has no maxAge', { ttlMs: hourMs }, {}],
+  ])('follows %s, and each request extends it', async (_, options, cookie) => {
+    const ann = await (await startSite(options, cookie)).logIn('ann');
+    for (let round = 0; round < 2; round++) {
+      await server.advanceClock(0.75 * hourMs);
+      expect(await ann('/user')).toBe('ann');
+    }
+    await server.advanceClock(hourMs);
+    expect(await ann('/user')).toBe('nobody');
+  });
+
+  test("a loaded cookie has the last touch's expiration time, and an expired cookie ends the session", async () => {
+    const { store, get } = await startSite({});
+    const [set, touch] = [promisify(store.set.bind(store)), promisify(store.touch.bind(store))];
+    await set('id', sessionData('ann', new Date(Date.now() + hourMs)));
+    await touch('id', sessionData('ann', new Date(Date.now() + 100 * hourMs)));
+    expect((await get('id'))?.cookie.expires?.getTime()).toBeGreaterThan(Date.now() + 99 * hourMs);
+    for (const write of [set, touch]) {
+      await set('id', sessionData('ann'));
+      await write('id', sessionData('ann', new Date(0)));
+      expect(await get('id')).toBeNull();
+    }
+  });
+});
+
+// On one node, these tests write the siblings that result when two replicas each coordinate one of the racing writes.
+describe('siblings', () => {
+  async function loggedIn() {
+    const site = await startSite({});
+    const ann = await site.logIn('ann');
+    const key = site.prefix + (await ann('/id'));
+    const found = await server.client.get('default', key);
+    if (found.state !== 'found') throw new Error(found.state);
+    const touchConcurrently = (ttlMs: number) =>
+      server.client.put('default', key, found.value, { context: found.context, ttlMs });
+    return { ...site, ann, key, touchConcurrently };
+  }
+
+  test('a logout wins over a later concurrent touch', async () => {
+    const { ann, key, touchConcurrently, store, prefix, all, length } = await loggedIn();
+    await ann('/logout');
+    expect((await touchConcurrently(hourMs)).versionsHeld).toBe(2);
+    expect([await ann('/user'), await all(), await length()]).toEqual(['nobody', {}, 0]);
+    await promisify(store.touch.bind(store))(key.slice(prefix.length), sessionData('ann'));
+    expect((await server.client.get('default', key)).state).toBe('absent');
+  });
+
+  test('a save wins over a later concurrent touch, and the next request merges them', async () => {
+    const { ann, key, touchConcurrently } = await loggedIn();
+    await ann('/login/anna');
+    expect((await touchConcurrently(hourMs)).versionsHeld).toBe(2);
+    expect(await ann('/user')).toBe('anna');
+    expect((await server.client.get('default', key)).state).toBe('found');
+    expect(await ann('/user')).toBe('anna');
+  });
+
+  test('an expired sibling is not mistaken for a logout', async () => {
+    const { ann, touchConcurrently } = await loggedIn();
+    await touchConcurrently(hourMs / 4);
+    await touchConcurrently(hourMs);
+    await server.advanceClock(hourMs / 2);
+    expect(await ann('/user')).toBe('ann');
+  });
+
+  test('the later of two concurrent saves wins', async () => {
+    const { prefix, get } = await startSite({});
+    const saves = ['ann', 'ben'].map((user) => Value.json(sessionData(user)));
+    await server.createSiblings('default', `${prefix}id`, ...saves);
+    expect((await get('id'))?.user).toBe('ben');
+  });
+});
+
+test('rejects a last-write-wins bucket, which could lose a logout', async () => {
+  await server.client.ensureBucket('latest', { conflictPolicy: 'LAST_WRITE_WINS' });
+  const { store, length } = await startSite({ bucket: 'latest' });
+  await expect(promisify(store.set.bind(store))('id', sessionData('ann'))).rejects.toThrow(
+    'can lose a logout',
+  );
+  expect(await length()).toBe(0);
+});
+
+test('passes a failure to the callback, or else reports it as a warning', async () => {
+  const { store, get } = await startSite({ bucket: 'missing' });
+  await expect(get('id')).rejects.toMatchObject({ reason: 'BUCKET_UNKNOWN' });
+  const saved = promisify(store.set.bind(store))('id', sessionData('ann'));
+  await expect(saved).rejects.toMatchObject({ reason: 'BUCKET_UNKNOWN' });
+  using emitWarning = vi.spyOn(process, 'emitWarning').mockImplementation(() => {});
+  store.destroy('id');
+  await expect.poll(() => emitWarning.mock.calls.join()).toContain('could not write a session');
+});
+
+test.each([
+  [{ client: 'kindred://a' }, 'client: must be a Client'],
+  [{ ttl: 60 }, 'ttl: unknown option'],
+  [{ ttlMs: '60' }, 'ttlMs: must be a positive number'],
+  [{ prefix: '' }, 'prefix: must be a non-empty string'],
+])('rejects the options %o', (options, message) => {
+  expect(() => new KindredStore({ client: server.client, ...options } as never)).toThrow(message);
+});

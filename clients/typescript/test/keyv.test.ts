@@ -1,0 +1,85 @@
+/**
+ * Runs Keyv's own test suite against the adapter. The suite depends on sqlite3 but never loads it, so `overrides` in the root's
+ * package.json replaces that native package with one that needs no compiler.
+ */
+
+import keyvTestSuite, { keyvIteratorTests } from '@keyv/test-suite';
+import Keyv from 'keyv';
+import Keyv6 from 'keyv-6';
+import * as vitest from 'vitest';
+import { KeyvKindred } from '../src/keyv.ts';
+import type { TestServer } from '../src/test-server.ts';
+import { startServer } from './support/test-server.ts';
+
+const { afterAll, afterEach, beforeAll, describe, expect, test } = vitest;
+let server: TestServer;
+
+beforeAll(async () => {
+  server = await startServer();
+});
+
+afterAll(() => server?.stop());
+
+for (const conflictPolicy of ['SIBLINGS', 'LAST_WRITE_WINS', 'LINEARIZABLE'] as const) {
+  // Some tests must read a value within its TTL of one second, which a busy machine can miss.
+  const options = { retry: 3, tags: conflictPolicy === 'SIBLINGS' ? [] : ['slow'] };
+  describe(`Keyv's suite in a ${conflictPolicy} bucket`, options, () => {
+    const bucket = conflictPolicy.toLowerCase();
+    // Some tests don't await their writes. A new prefix keeps those writes away from the next test.
+    let finished = 0;
+    const store = () => new KeyvKindred({ client: server.client, bucket, prefix: `${finished}/` });
+    beforeAll(() => server.client.ensureBucket(bucket, { conflictPolicy }));
+    afterEach(() => {
+      finished += 1;
+    });
+    describe('entries', () => keyvTestSuite(vitest, Keyv, store));
+    describe('iterators', () => keyvIteratorTests(vitest, Keyv, store));
+  });
+}
+
+describe.each([
+  ['5', (store: KeyvKindred, namespace: string) => new Keyv({ store, namespace, throwOnErrors: true })],
+  ['6', (store: KeyvKindred, namespace: string) => new Keyv6({ store, namespace })],
+])('with Keyv %s', (version, create) => {
+  const keyvOf = (namespace: string) =>
+    create(new KeyvKindred({ client: server.client, prefix: `v${version}/` }), namespace) as Keyv;
+
+  test('the server expires an entry', async () => {
+    const keyv = keyvOf('expiry');
+    await keyv.set('code', 493817, 3_600_000);
+    await keyv.set('name', 'Ann');
+    expect(await keyv.get(['code', 'name'])).toEqual([493817, 'Ann']);
+    await server.advanceClock(3_600_000);
+    expect(await keyv.get(['code', 'name'])).toEqual([undefined, 'Ann']);
+    expect([await keyv.delete('name'), await keyv.delete('name')]).toEqual([true, false]);
+  });
+
+  test("clearing a namespace doesn't affect one whose name starts the same way", async () => {
+    const [users, admins] = [keyvOf('users'), keyvOf('users/admins')];
+    await users.set('ann', 1);
+    await admins.set('ben', 2);
+    await users.clear();
+    expect(await users.has('ann')).toBe(false);
+    const entries = [];
+    for await (const entry of admins.iterator?.(undefined) ?? []) entries.push(entry);
+    expect(entries).toEqual([['ben', 2]]);
+  });
+});
+
+test('the latest sibling wins', async () => {
+  const adapter = new KeyvKindred({ client: server.client });
+  await server.createSiblings('default', 'keyv//key', 'first', 'second');
+  expect([await adapter.get('key'), await adapter.getMany(['key'])]).toEqual(['second', ['second']]);
+});
+
+test('a negative TTL removes the entry', async () => {
+  const adapter = new KeyvKindred({ client: server.client });
+  await adapter.set('late', 'old');
+  await adapter.set('late', 'new', -1);
+  expect(await adapter.get('late')).toBeUndefined();
+});
+
+test('rejects an unknown option', () => {
+  const options = { client: server.client, namespace: 'users' };
+  expect(() => new KeyvKindred(options)).toThrow('namespace: unknown option');
+});
