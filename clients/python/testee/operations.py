@@ -6,21 +6,21 @@ client never returns an awaitable, so with it these coroutines complete without 
 
 from __future__ import annotations
 
-import inspect
+import asyncio
 import json
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+import time
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import kindred
 from kindred import resolvers
 from kindred._placement import token_of
-from testee import adding, codec, iterations, linearizable
+from testee import adding, buckets, codec, iterations, linearizable
+from testee.awaiting import awaited, finished, listed
 from testee.codec import Json
-
-T = TypeVar("T")
 
 WRITES = frozenset(
     {"put", "delete", "touch", "update", "merge", "batchWrite", "pipelined", *linearizable.WRITES}
@@ -29,20 +29,6 @@ WRITES = frozenset(
 
 class UnknownOperationError(Exception):
     """The suite requested an operation that this testee doesn't support."""
-
-
-async def awaited(result: Any) -> Any:
-    return await result if inspect.isawaitable(result) else result
-
-
-async def finished(future: Future[T] | Awaitable[T]) -> T:
-    return future.result() if isinstance(future, Future) else await future
-
-
-async def listed(results: Iterator[T] | AsyncIterator[T]) -> list[T]:
-    if isinstance(results, AsyncIterator):
-        return [result async for result in results]
-    return list(results)
 
 
 def own_tls() -> kindred.Tls:
@@ -97,6 +83,9 @@ class Testee:
             "watch": self._watch,
             "take": self._take,
             "leave": self._retire,
+            "ensureBucket": self._with_client(buckets.ensure),
+            "typed": self._with_client(buckets.typed),
+            "holdWatches": self._with_client(buckets.hold_watches),
         }
 
     async def execute(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
@@ -110,6 +99,11 @@ class Testee:
         for client in self._clients.values():
             await awaited(client.close())
 
+    def _with_client(
+        self, operation: Callable[[Any, Json], Awaitable[Json]]
+    ) -> Callable[[Json, Callable[[Any], Any]], Awaitable[Json]]:
+        return lambda request, cancellable: operation(cancellable(self._clients[request["client"]]), request)
+
     async def _hello(self, request: Json, _: object) -> Json:
         return {"language": self._language, "version": kindred.__version__, "features": []}
 
@@ -121,7 +115,9 @@ class Testee:
             options["attempts"] = request["attempts"]
         if "KINDRED_CA" in os.environ:
             options["tls"] = own_tls()
-        self._clients[request["client"]] = self._client_class(request["endpoints"], **options)
+        options |= {"read": codec.read(request), "write": codec.write(request)}
+        endpoints = request["url"] if "url" in request else request["endpoints"]
+        self._clients[request["client"]] = self._client_class(endpoints, **options)
         return {}
 
     async def _close(self, request: Json, _: object) -> Json:
@@ -180,13 +176,28 @@ class Testee:
         result = await awaited(
             keyed.update(
                 *codec.key(request),
-                _change(request["fn"]),
+                self._paused(_change(request["fn"]), int(request.get("pauseMs", 0)) / 1_000),
+                keep_expiry=request.get("keepExpiry", False),
                 resolver=_RESOLVERS[request.get("resolver")],
                 read=codec.read(request),
                 write=codec.write(request),
             )
         )
         return codec.encode_result(result)
+
+    def _paused(self, change: kindred.Change, seconds: float) -> kindred.AsyncChange:
+        """Returns a function that waits before it calls `change` for the first time."""
+        pauses = iter([seconds])
+
+        def blocking(current: kindred.Value | None) -> Any:
+            time.sleep(next(pauses, 0))
+            return change(current)
+
+        async def suspending(current: kindred.Value | None) -> Any:
+            await asyncio.sleep(next(pauses, 0))
+            return change(current)
+
+        return suspending if self._client_class is kindred.AsyncClient else blocking
 
     async def _merge(self, request: Json, cancellable: Callable[[Any], Any]) -> Json:
         if request.get("exact"):

@@ -21,6 +21,15 @@ READY_WITHIN_S = 120.0
 ENDS_WITHIN_S = 30.0
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _checkout_server() -> Iterator[None]:
+    """Makes the test server run the checkout's code on the checkout's Node.js."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KINDRED_BIN", str(ROOT / "bin" / "kindred.js"))
+        patch.setenv("PATH", str(ROOT / "node_modules" / ".bin"), prepend=os.pathsep)
+        yield
+
+
 @pytest.fixture
 def node() -> Iterator[ScriptedNode]:
     with ScriptedNode() as node:

@@ -281,11 +281,11 @@ async def test_closing_cancels_batches_too(node: ScriptedNode, make_client: Make
     release = threading.Event()
     node.script = [hold(release)]
     client = make_client(node)
-    batch = client.batch_write([Put("carts", "ann", b"milk")])
+    mutations = [Put("carts", "ann", b"milk")]
     if isinstance(client, AsyncClient):
-        waiting = asyncio.ensure_future(listed(batch))
+        waiting = asyncio.ensure_future(listed(client.batch_write(mutations)))
     else:
-        waiting = asyncio.ensure_future(asyncio.to_thread(list, batch))
+        waiting = asyncio.ensure_future(asyncio.to_thread(client.batch_write, mutations))
     await asyncio.to_thread(node.arrived.wait, 10)
     await awaited(client.close())
     with pytest.raises(KindredError) as raised:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import subprocess
 import sys
@@ -16,6 +17,8 @@ HERE = Path(__file__).parents[1]
 README = (HERE / "README.md").read_text()
 BLOCKS = re.findall(r"^```python\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
 PRINTED = {
+    "quickstart": ["{'name': 'Ann', 'visits': 1}", "None"],
+    "cache": ["{'name': 'Ann'}", "[{'name': 'Ann'}, None]"],
     "cart": ["conflict: milk, bread | milk, eggs", "resolved: bread, eggs, milk"],
     "update_with_resolver": ["Ann, Ben, Cat, Dan, Eve"],
     "locks": ["Ann is captain", "Ben lost to Ann", "transferred: True", "has a fencing token: True"],
@@ -25,9 +28,12 @@ PRINTED = {
 }
 
 
-def run(code: str | Path, *arguments: str) -> list[str]:
+def run(code: str | Path, cluster: list[str]) -> list[str]:
     script = ["-c", code] if isinstance(code, str) else [str(code)]
-    done = subprocess.run([sys.executable, *script, *arguments], capture_output=True, text=True, timeout=120)
+    environment = os.environ | {"KINDRED_ENDPOINT": ",".join(cluster)}
+    done = subprocess.run(
+        [sys.executable, *script, *cluster], env=environment, capture_output=True, text=True, timeout=120
+    )
     assert done.returncode == 0, done.stderr
     return done.stdout.splitlines()
 
@@ -38,13 +44,25 @@ def test_every_example_has_a_test() -> None:
 
 @pytest.mark.parametrize("name", PRINTED)
 def test_example_prints_the_expected_output(name: str, cluster: list[str]) -> None:
-    assert run(HERE / "examples" / f"{name}.py", *cluster) == PRINTED[name]
+    assert run(HERE / "examples" / f"{name}.py", cluster) == PRINTED[name]
 
 
-def test_readme_quickstart_matches_the_cart_example() -> None:
-    assert BLOCKS[0] == (HERE / "examples" / "cart.py").read_text()
+def test_readme_quickstart_matches_its_example() -> None:
+    assert BLOCKS[0] == (HERE / "examples" / "quickstart.py").read_text()
     (printed,) = re.findall(r"^```text\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
-    assert printed.splitlines() == PRINTED["cart"]
+    assert printed.splitlines() == PRINTED["quickstart"]
+
+
+def test_cache_example_is_as_short_as_with_redis_py() -> None:
+    code = (HERE / "examples" / "cache.py").read_text().rpartition('"""')[2]
+    assert len([line for line in code.splitlines() if line]) <= 7
+
+
+def test_readme_test_passes_with_the_plugin(tmp_path: Path) -> None:
+    (block,) = (block for block in BLOCKS if "def test_" in block)
+    (tmp_path / "test_readme.py").write_text(block)
+    done = subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, capture_output=True, text=True)
+    assert "1 passed" in done.stdout, done.stdout
 
 
 def on(cluster: list[str], code: str) -> str:
@@ -55,8 +73,8 @@ def on(cluster: list[str], code: str) -> str:
 
 def test_remaining_readme_code_runs(cluster: list[str]) -> None:
     """The blocks run as one program, because later blocks depend on earlier ones."""
-    printed = run(on(cluster, "\n".join(BLOCKS[1:])))
-    assert printed[0].startswith("text/html ")
+    printed = run(on(cluster, "\n".join(BLOCKS[1:])), cluster)
+    assert any(line.startswith("text/html ") for line in printed)
     assert "1000" in printed
 
 

@@ -1,12 +1,15 @@
 """The Python client for Kindred, a distributed key-value store.
 
 Start with `Client`, or with `AsyncClient` for asyncio. `kindred.resolvers` provides functions that merge
-siblings, `kindred.testing` checks your own resolvers, and `kindred.v1` contains the generated gRPC stubs.
+siblings, `kindred.testing` runs a server for your tests, and `kindred.v1` contains the generated gRPC stubs.
 """
 
+from kindred._base import ClientOptions
 from kindred._batch import BatchItem, Delete, Mutation, Put
 from kindred._blocking import Cancellation
+from kindred._typed import BucketEvent, Codec, ValueChanged, ValueResolver
 from kindred._update import DELETE, KEEP, Change, Verdict
+from kindred.async_bucket import AsyncBucket
 from kindred.async_client import AsyncChange, AsyncClient, AsyncSession
 from kindred.async_data_types import (
     AsyncCounter,
@@ -17,14 +20,20 @@ from kindred.async_data_types import (
 )
 from kindred.async_lock import AsyncLock
 from kindred.async_pipeline import AsyncPipeline
+from kindred.batch_results import AsyncBatchResults, BatchResults
+from kindred.bucket import Bucket
 from kindred.client import Client, Session
 from kindred.conditions import CompareResult, NotApplied
 from kindred.data_types import Counter, Extremum, Flag, Register, SharedSet
 from kindred.errors import (
+    BatchError,
     ClientClosedError,
     ConflictError,
+    DecodeError,
     ErrorDetail,
+    ForkError,
     InvalidRequestError,
+    InvalidTypeError,
     KindredError,
     Outcome,
     Reason,
@@ -33,8 +42,10 @@ from kindred.errors import (
 from kindred.lock import Lock
 from kindred.options import (
     Blind,
+    BucketSettings,
     CompareAndDeleteOptions,
     CompareAndSetOptions,
+    ConflictPolicy,
     Consistency,
     CountOptions,
     DataTypeOptions,
@@ -80,6 +91,8 @@ __all__ = [
     "DELETE",
     "KEEP",
     "Absent",
+    "AsyncBatchResults",
+    "AsyncBucket",
     "AsyncChange",
     "AsyncClient",
     "AsyncCounter",
@@ -92,34 +105,45 @@ __all__ = [
     "AsyncSession",
     "AsyncSharedSet",
     "AsyncWatch",
+    "BatchError",
     "BatchItem",
+    "BatchResults",
     "Blind",
+    "Bucket",
+    "BucketEvent",
+    "BucketSettings",
     "Cancellation",
     "Change",
     "Changed",
     "Client",
     "ClientClosedError",
+    "ClientOptions",
+    "Codec",
     "CompareAndDeleteOptions",
     "CompareAndSetOptions",
     "CompareResult",
     "Conflict",
     "ConflictError",
+    "ConflictPolicy",
     "Consistency",
     "Context",
     "CountOptions",
     "Counter",
     "DataTypeOptions",
+    "DecodeError",
     "Delete",
     "Dot",
     "Durability",
     "ErrorDetail",
     "Extremum",
     "Flag",
+    "ForkError",
     "Found",
     "Gap",
     "GetResult",
     "Handoff",
     "InvalidRequestError",
+    "InvalidTypeError",
     "KeyState",
     "KindredError",
     "Lock",
@@ -149,7 +173,9 @@ __all__ = [
     "TouchResult",
     "UpdateResult",
     "Value",
+    "ValueChanged",
     "ValueLike",
+    "ValueResolver",
     "Verdict",
     "Version",
     "Watch",

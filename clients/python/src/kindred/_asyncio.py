@@ -4,65 +4,120 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import os
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any, cast
 
 import grpc
 from grpc import aio
 
 from kindred._batch import Batch, BatchItem, R
+from kindred._channels import Channel, StreamChannels, Transport
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
-from kindred._settings import CHANNEL_OPTIONS, Metadata, Token, call_metadata, channel_credentials
+from kindred._settings import Metadata
 from kindred._steps import Apply, Call, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
-from kindred.errors import ClientClosedError
-from kindred.options import Tls
-from kindred.v1.kv_pb2_grpc import KeyValueServiceStub
-from kindred.v1.topology_pb2_grpc import TopologyServiceStub
-from kindred.v1.watch_pb2_grpc import WatchServiceStub
+from kindred.errors import ClientClosedError, ForkError
+
+
+class _LoopChannels:
+    """The channels of one event loop. A channel works only on the loop that opened it."""
+
+    def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
+        self.streams = StreamChannels(transport, aio)
+        self._endpoints = endpoints
+        self._transport = transport
+        self._channels: dict[int, Channel] = {}
+        self._watches: dict[int, asyncio.Task[None]] = {}
+
+    def methods(self, endpoint: int) -> dict[str, Any]:
+        if endpoint not in self._channels:
+            for index in sorted({*range(self._endpoints.configured), endpoint} - self._channels.keys()):
+                self._channels[index] = self._transport.open(aio, self._endpoints.addresses[index])
+                self.watch(index)
+        return self._channels[endpoint].methods
+
+    async def close(self) -> None:
+        channels = [*self._channels.values(), *self.streams.drain()]
+        self._channels.clear()
+        loop = asyncio.get_running_loop()
+        watches = [watch for watch in self._watches.values() if watch.get_loop() is loop]
+        for watch in watches:
+            watch.cancel()
+        if watches:
+            await asyncio.gather(*watches, return_exceptions=True)
+        for channel in channels:
+            await channel.raw.close()
+
+    def watch(self, endpoint: int) -> None:
+        """Monitors a connection until it is ready."""
+        channel = self._channels.get(endpoint)
+        if channel is not None and endpoint not in self._watches:
+            self._watches[endpoint] = asyncio.create_task(self._until_ready(endpoint, channel.raw))
+
+    async def _until_ready(self, endpoint: int, channel: aio.Channel) -> None:
+        state = channel.get_state(try_to_connect=True)
+        while state is not grpc.ChannelConnectivity.READY:
+            if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+                self._endpoints.broke(endpoint)
+            await channel.wait_for_state_change(state)
+            state = channel.get_state(try_to_connect=True)
+        # Remove the entry first, so that a new failure starts a new monitoring task.
+        self._watches.pop(endpoint, None)
+        self._endpoints.ready(endpoint)
 
 
 class Connections:
-    """One channel per endpoint, opened lazily because the event loop may not be running yet."""
+    """The channels of a client, which are opened on first use in each event loop."""
 
-    def __init__(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
+    def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self._endpoints = endpoints
-        self._credentials = channel_credentials(tls) if tls else None
-        self._token = token
+        self._transport = transport
         self._closed = False
-        self._channels: dict[int, aio.Channel] = {}
-        self._methods: dict[int, dict[str, Any]] = {}
-        self._watches: dict[int, asyncio.Task[None]] = {}
+        self._process: int | None = None
+        """The ID of the process that opened the channels."""
+        self._loops: dict[asyncio.AbstractEventLoop, _LoopChannels] = {}
+        self._closing: set[asyncio.Task[None]] = set()
         endpoints.on_unreachable = self._watch
 
     @property
     def metadata(self) -> Metadata:
         """The metadata for a new call, with the current access token."""
-        return call_metadata(self._token)
+        return self._transport.metadata
 
     def methods(self, endpoint: int) -> dict[str, Any]:
         """Returns the stub methods of an endpoint, by name."""
-        methods = self._methods.get(endpoint)
-        if methods is not None:
-            return methods
-        if not self._channels:
-            for index in range(len(self._endpoints.addresses)):
-                self._open(index)
-        return self._methods.get(endpoint) or self._open(endpoint)
+        return self._current().methods(endpoint)
+
+    @asynccontextmanager
+    async def stream(self, endpoint: int) -> AsyncIterator[dict[str, Any]]:
+        """Reserves room for one long-lived stream, and yields the stub methods to start it with."""
+        # The channel for unary calls is the one that notices when a failed endpoint recovers.
+        self.methods(endpoint)
+        streams, address = self._current().streams, self._endpoints.addresses[endpoint]
+        channel = streams.acquire(address)
+        try:
+            yield channel.methods
+        except grpc.RpcError as error:
+            channel.broken |= from_rpc_error(error).broken
+            raise
+        finally:
+            if streams.release(address, channel):
+                await channel.raw.close()
 
     async def close(self) -> None:
+        if self._process not in (None, os.getpid()):
+            return  # The channels belong to the parent process.
         self._closed = True
-        channels = list(self._channels.values())
-        self._channels.clear()
-        self._methods.clear()
-        watches = list(self._watches.values())
-        for watch in watches:
-            watch.cancel()
-        await asyncio.gather(*watches, return_exceptions=True)
-        for channel in channels:
-            await channel.close()
+        loops, self._loops = self._loops, {}
+        for loop, channels in loops.items():
+            if loop.is_running() and loop is not asyncio.get_running_loop():
+                asyncio.run_coroutine_threadsafe(channels.close(), loop)
+            else:
+                await channels.close()
 
     async def run(self, steps: Steps[T]) -> T:
         """Runs an operation to completion."""
@@ -108,23 +163,24 @@ class Connections:
             return items, self._when_cancelled(error)
         return items, None
 
-    async def run_stream(self, stream: ResumedStream[R]) -> AsyncIterator[R]:
+    async def run_stream(self, stream: ResumedStream[R]) -> AsyncGenerator[R, None]:
         """Yields the items of a stream, resuming it as needed. Closing the iterator cancels the call."""
         stream._start()
         while not stream._over:
             failure = None
-            request = stream._begin()
+            request = stream._begin(self._load)
             try:
-                call = self.methods(stream._endpoint)[stream._method](request, metadata=self.metadata)
-                try:
-                    async for message in call:
-                        for item in stream._items(message):
-                            yield item
-                        stream._used(message)
-                        if stream._over:
-                            return
-                finally:
-                    call.cancel()
+                async with self.stream(stream._endpoint) as methods:
+                    call = methods[stream._method](request, metadata=self.metadata)
+                    try:
+                        async for message in call:
+                            for item in stream._items(message):
+                                yield item
+                            stream._used(message)
+                            if stream._over:
+                                return
+                    finally:
+                        call.cancel()
             except grpc.RpcError as error:
                 failure = from_rpc_error(error)
             except (ClientClosedError, aio.UsageError) as error:
@@ -164,44 +220,31 @@ class Connections:
             raise error
         return Failure(grpc.StatusCode.CANCELLED, "the client closed during the call", cause=error)
 
-    def _check_open(self) -> None:
+    def _current(self) -> _LoopChannels:
+        """Returns the channels of the running event loop."""
         if self._closed:
             raise ClientClosedError("client")
+        if self._process not in (None, os.getpid()):
+            raise ForkError
+        loop = asyncio.get_running_loop()
+        channels = self._loops.get(loop)
+        if channels is None:
+            self._process = os.getpid()
+            for other in list(self._loops):
+                if other.is_closed() and (left := self._loops.pop(other, None)):
+                    closing = loop.create_task(left.close())
+                    self._closing.add(closing)
+                    closing.add_done_callback(self._closing.discard)
+            channels = self._loops[loop] = _LoopChannels(self._endpoints, self._transport)
+        return channels
 
-    def _open(self, endpoint: int) -> dict[str, Any]:
-        self._check_open()
-        address = self._endpoints.addresses[endpoint]
-        if self._credentials is None:
-            channel = aio.insecure_channel(address, CHANNEL_OPTIONS)
-        else:
-            channel = aio.secure_channel(address, self._credentials, CHANNEL_OPTIONS)
-        self._channels[endpoint] = channel
-        methods = {
-            **vars(KeyValueServiceStub(channel)),
-            **vars(TopologyServiceStub(channel)),
-            **vars(WatchServiceStub(channel)),
-        }
-        self._methods[endpoint] = methods
-        self._watch(endpoint)
-        return methods
+    def _load(self, address: str) -> int:
+        return sum(channels.streams.load(address) for channels in list(self._loops.values()))
 
     def _watch(self, endpoint: int) -> None:
-        """Monitors a connection until it is ready."""
-        channel = self._channels.get(endpoint)
-        if channel is not None and endpoint not in self._watches:
-            loop = asyncio.get_running_loop()
-            self._watches[endpoint] = loop.create_task(self._until_ready(endpoint, channel))
-
-    async def _until_ready(self, endpoint: int, channel: aio.Channel) -> None:
-        state = channel.get_state(try_to_connect=True)
-        while state is not grpc.ChannelConnectivity.READY:
-            if state is grpc.ChannelConnectivity.TRANSIENT_FAILURE:
-                self._endpoints.broke(endpoint)
-            await channel.wait_for_state_change(state)
-            state = channel.get_state(try_to_connect=True)
-        # Remove the entry first, so that a new failure starts a new monitoring task.
-        self._watches.pop(endpoint, None)
-        self._endpoints.ready(endpoint)
+        channels = self._loops.get(asyncio.get_running_loop())
+        if channels is not None:
+            channels.watch(endpoint)
 
 
 def _task_is_cancelled() -> bool:

@@ -27,11 +27,13 @@ class Attempts:
         self._maybe_applied = False
         self._error: tuple[Failure, str] | None = None
 
-    def failed(self, failure: Failure, endpoint: str, now: float, jitter: float) -> float | None:
+    def failed(
+        self, failure: Failure, endpoint: str, now: float, jitter: float, *, retry: bool | None = None
+    ) -> float | None:
         """Records a failed attempt. Returns the delay before the next one in seconds, or None to give up.
 
         `jitter` is uniform between 0 and 1. Full jitter prevents clients that failed together from
-        retrying together.
+        retrying together. `retry` overrides `failure.transient`.
         """
         if failure.closed:
             # Closing the client doesn't change the outcome of earlier attempts.
@@ -41,7 +43,7 @@ class Attempts:
         self._maybe_applied = self._maybe_applied or failure.maybe_applied
         if self._error is None or not _is_less_informative(failure, self._error[0]):
             self._error = (failure, endpoint)
-        if not failure.transient or self.made >= self._limit:
+        if not (failure.transient if retry is None else retry) or self.made >= self._limit:
             return None
         backoff = min(DELAY_MAX_S, FIRST_DELAY_S * 2 ** min(self.made - 1, 10))
         delay = max(failure.retry_after, jitter * backoff)

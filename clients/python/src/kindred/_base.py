@@ -8,18 +8,37 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypedDict
 
+from kindred import _environment
+from kindred._address import parse_endpoints
+from kindred._channels import Transport
+from kindred._checks import check_given, wrong_type
 from kindred._endpoints import Endpoints
 from kindred._operations import Operations
 from kindred._placement import Placements
-from kindred._settings import Settings, Token
+from kindred._settings import Settings
 from kindred._wire import bucket_name
 from kindred.options import ReadOptions, Tls, WriteOptions
 from kindred.resolvers import Resolver
 
 if TYPE_CHECKING:
-    from typing_extensions import Self
+    from typing_extensions import Self, Unpack
+
+
+class ClientOptions(TypedDict, total=False):
+    """The options of `Client.from_env`, which are the keyword arguments of `Client`."""
+
+    timeout: float
+    attempts: int
+    read: ReadOptions | None
+    write: WriteOptions | None
+    tls: Tls | None
+    token: str | Callable[[], str] | None
+    allow_plaintext_token: bool
+    direct_routing: bool
+    resolvers: Mapping[str, Resolver] | None
+    update_attempts: int | None
 
 
 class BaseClient(ABC):
@@ -27,15 +46,19 @@ class BaseClient(ABC):
 
     Wherever a method takes a bucket, you can pass ``"bucket/group"`` to address a key group.
 
-    :param endpoints: one or more ``"host:port"`` addresses, used in round-robin order. The client skips a
-        failed endpoint while others work.
+    The client connects at its first use, so you can create it at module level and fork afterward.
+
+    :param endpoints: a URL such as ``"kindred://a:7400,b:7400"`` (``kindreds://`` for TLS), or one or more
+        ``"host:port"`` addresses. The client uses them in round-robin order, and skips a failed endpoint
+        while others work.
     :param timeout: the time limit of an operation in seconds, including retries.
     :param attempts: the maximum number of attempts of an operation that is safe to retry.
     :param read: the default options for reads.
     :param write: the default options for writes.
-    :param tls: the TLS settings. Without them, the client connects in plaintext.
+    :param tls: the TLS settings. Without them or a ``kindreds://`` URL, the client connects in plaintext.
     :param token: an access token, sent with each call as ``authorization: Bearer ...``. To renew it, pass
         a function, which the client calls for every request. Pipelines also pick up the new token.
+    :param allow_plaintext_token: turns off the warning about sending the token to another host without TLS.
     :param direct_routing: sends each request straight to a replica of its key, which saves a network hop.
         The client must be able to reach every node's address.
     :param resolvers: a mapping from bucket names to the functions that merge siblings in `update`.
@@ -53,10 +76,14 @@ class BaseClient(ABC):
         write: WriteOptions | None = None,
         tls: Tls | None = None,
         token: str | Callable[[], str] | None = None,
+        allow_plaintext_token: bool = False,
         direct_routing: bool = False,
         resolvers: Mapping[str, Resolver] | None = None,
         update_attempts: int | None = None,
     ) -> None:
+        check_given(tls=tls, write=write, resolvers=resolvers)
+        check_given(direct_routing=direct_routing, allow_plaintext_token=allow_plaintext_token)
+        _check_credentials(tls, token)
         settings = Settings(
             timeout,
             attempts,
@@ -65,10 +92,31 @@ class BaseClient(ABC):
             {bucket_name(bucket): resolver for bucket, resolver in (resolvers or {}).items()},
             update_attempts,
         )
-        known = Endpoints([endpoints] if isinstance(endpoints, str) else endpoints)
+        addresses, secure = parse_endpoints(endpoints)
+        if secure and (tls is None or tls.ca is None):
+            tls = replace(tls or Tls(), ca=_environment.system_cas())
+        known = Endpoints(addresses)
+        transport = Transport(tls, token, allow_plaintext_token)
+        for address in addresses:
+            transport.warn_if_exposed(address)
         placements = Placements(known.index_of) if direct_routing else None
         self._operations = Operations(settings, known, placements, time.monotonic, random.random)
-        self._connect(known, tls, token)
+        self._connect(known, transport)
+
+    @classmethod
+    def from_env(cls, endpoints: str | Iterable[str] | None = None, **options: Unpack[ClientOptions]) -> Self:
+        """Creates a client from the ``kindred`` command's environment variables. Arguments override them.
+
+        - ``KINDRED_ENDPOINT`` is a URL or a list of addresses, and defaults to ``127.0.0.1:7400``.
+        - ``KINDRED_CA`` is a PEM file, or ``system`` for the system's CAs.
+        - ``KINDRED_CERT`` and ``KINDRED_KEY`` are the PEM files of a client certificate.
+        - ``KINDRED_TOKEN`` is an access token, or ``@FILE`` for a file that is reread when it changes.
+        """
+        if "tls" not in options:
+            options["tls"] = _environment.tls()
+        if "token" not in options:
+            options["token"] = _environment.token()
+        return cls(_environment.endpoints() if endpoints is None else endpoints, **options)
 
     def with_options(
         self,
@@ -93,4 +141,13 @@ class BaseClient(ABC):
         return other
 
     @abstractmethod
-    def _connect(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None: ...
+    def _connect(self, endpoints: Endpoints, transport: Transport) -> None: ...
+
+
+def _check_credentials(tls: Tls | None, token: object) -> None:
+    if not (token is None or isinstance(token, str) or callable(token)):
+        raise wrong_type("token", "a str, or a function that returns one", token)
+    for name in ("ca", "certificate", "key"):
+        pem = getattr(tls, name, None)
+        if not (pem is None or isinstance(pem, bytes) or (isinstance(pem, str) and "-----BEGIN" in pem)):
+            raise wrong_type(f"tls.{name}", "PEM data, as in Path(...).read_bytes()", pem)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Generic, Literal, TypeAlias, TypeVar, cast
 
 import grpc
 
 from kindred import _wire
 from kindred._attempts import Attempts
+from kindred._checks import wrong_type
+from kindred._default_levels import clear_levels, rejects_levels
 from kindred._failure import Failure, from_item_status
 from kindred._operations import Operations
 from kindred._requests import Requests, request_id
@@ -41,9 +43,9 @@ class Put:
     bucket: str
     key: str | bytes
     value: ValueLike
-    context: Context | None = None
+    context: Context | str | None = None
     blind: Blind | None = None
-    ttl: timedelta | None = None
+    ttl: timedelta | float | None = None
     expire_time: datetime | None = None
     keep_expiry: bool = False
     write: WriteOptions | None = None
@@ -55,7 +57,7 @@ class Delete:
 
     bucket: str
     key: str | bytes
-    context: Context | None = None
+    context: Context | str | None = None
     blind: Blind | None = None
     write: WriteOptions | None = None
 
@@ -78,6 +80,7 @@ class Batch(Generic[R]):
         request_ids: Sequence[bytes],
         request_of: Callable[[Sequence[Any]], Any],
         result_of: Callable[[Any], R],
+        inherited: Container[int],
     ) -> None:
         self.method: BatchMethod = method
         self._operations = operations
@@ -86,6 +89,11 @@ class Batch(Generic[R]):
         self._request_ids = request_ids
         self._request_of = request_of
         self._result_of = result_of
+        self._inherited = inherited
+        """The items that have the client's default options."""
+        self._linearizable: set[int] = set()
+        """The items whose linearizable bucket has rejected those options."""
+        self._sent_options: list[Any] = []
         self._started_at: float | None = None
         self._stopped_for = 0.0
         self._whole = self._attempts(b"")
@@ -108,12 +116,20 @@ class Batch(Generic[R]):
         if self._started_at is None:
             self._started_at = self._operations.clock()
         self.endpoint = self._operations.endpoints.pick((), self._tried)
+        # The keys of a BatchGet share their options, so the linearizable items need a call of their own.
+        linearizable = [index for index in self._pending if index in self._linearizable]
+        self._again = [index for index in self._pending if linearizable and index not in self._linearizable]
+        self._pending = linearizable or self._pending
         self._awaiting_response = set(self._pending)
-        self._again = []
         self._delay = 0.0
-        return self._request_of([self._items[index] for index in self._pending]), max(
-            0.001, self._settings.timeout - self._elapsed()
-        )
+        request = self._request_of([self._items[index] for index in self._pending])
+        if self.method == "BatchGet":
+            self._sent_options = [request.options] * len(self._pending)
+        else:
+            self._sent_options = [_options_of(mutation) for mutation in request.mutations]
+        for options in self._sent_options if linearizable else ():
+            clear_levels(options)
+        return request, max(0.001, self._settings.timeout - self._elapsed())
 
     def on_response(self, response: Any) -> BatchItem[R] | None:
         """Handles one response. Returns the item's result, or None if the item will be retried."""
@@ -125,7 +141,13 @@ class Batch(Generic[R]):
                 return BatchItem(index, self._result_of(response))
             except KindredError as error:
                 return BatchItem(index, error)
-        return self._item_failed(index, from_item_status(response.status))
+        failure = from_item_status(response.status)
+        has_defaults = index in self._inherited and index not in self._linearizable
+        if has_defaults and rejects_levels(failure, self._sent_options[response.index]):
+            self._linearizable.add(index)
+            self._again.append(index)
+            return None
+        return self._item_failed(index, failure)
 
     def ended(self, failure: Failure | None) -> tuple[list[BatchItem[R]], float]:
         """Handles the end of a call. Returns the permanently failed items and the delay before a retry.
@@ -190,9 +212,13 @@ class Batch(Generic[R]):
 def batch_get(
     operations: Operations, keys: Sequence[tuple[str, str | bytes]], read: ReadOptions | None
 ) -> Batch[GetResult]:
+    for pair in keys:
+        # A key of two characters would otherwise be unpacked as a bucket and a key.
+        if isinstance(cast("object", pair), str | bytes):
+            raise wrong_type("each item of keys", "a (bucket, key) pair", pair)
     messages = [_wire.key_message(bucket, _wire.key_bytes(key)) for bucket, key in keys]
-    options = read or operations.settings.read
-    read_options = _wire.read_options(options) if options else None
+    options = operations.settings.read if read is None else read
+    read_options = None if options is None else _wire.read_options(options)
 
     def request_of(keys: Sequence[types_pb2.Key]) -> kv_pb2.BatchGetRequest:
         return kv_pb2.BatchGetRequest(keys=keys, options=read_options)
@@ -200,13 +226,14 @@ def batch_get(
     def result_of(response: kv_pb2.BatchGetResponse) -> GetResult:
         return _wire.get_result(response.result)
 
-    return Batch(operations, "BatchGet", messages, [b""] * len(messages), request_of, result_of)
+    inherited = range(len(messages) if read is None else 0)
+    return Batch(operations, "BatchGet", messages, [b""] * len(messages), request_of, result_of, inherited)
 
 
 def batch_write(
     operations: Operations, mutations: Sequence[Mutation], write: WriteOptions | None
 ) -> Batch[PutResult]:
-    shared = write or operations.settings.write
+    shared = operations.requests.write_options(write)
     batch_id = request_id(shared)
     messages = [
         _mutation_message(operations.requests, mutation, shared, _item_id(batch_id, index))
@@ -220,14 +247,17 @@ def batch_write(
     def result_of(response: kv_pb2.BatchWriteResponse) -> PutResult:
         return _wire.put_result(response.put if response.HasField("put") else response.delete)
 
-    return Batch(operations, "BatchWrite", messages, request_ids, request_of, result_of)
+    inherited = {index for index, each in enumerate(mutations) if write is None and each.write is None}
+    return Batch(operations, "BatchWrite", messages, request_ids, request_of, result_of, inherited)
 
 
 def _mutation_message(
     requests: Requests, mutation: Mutation, shared: WriteOptions, item_id: bytes
 ) -> kv_pb2.Mutation:
+    if not isinstance(mutation, Put | Delete):
+        raise wrong_type("each mutation", "a Put or a Delete", mutation)
     # Each item has its own request ID, so that it can be retried without the rest of the batch.
-    write = mutation.write or shared
+    write = shared if mutation.write is None else requests.write_options(mutation.write)
     own_id = mutation.write.request_id if mutation.write else None
     if own_id is None:
         write = WriteOptions(write.consistency, write.handoff, write.durability, item_id)

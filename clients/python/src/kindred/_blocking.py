@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from collections.abc import Iterator
@@ -11,16 +12,13 @@ from typing import Any, Protocol
 import grpc
 
 from kindred._batch import Batch, BatchItem, R
+from kindred._channels import Channel, StreamChannels, Transport
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
-from kindred._settings import CHANNEL_OPTIONS, Metadata, Token, call_metadata, channel_credentials
+from kindred._settings import Metadata
 from kindred._steps import Call, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
-from kindred.errors import ClientClosedError
-from kindred.options import Tls
-from kindred.v1.kv_pb2_grpc import KeyValueServiceStub
-from kindred.v1.topology_pb2_grpc import TopologyServiceStub
-from kindred.v1.watch_pb2_grpc import WatchServiceStub
+from kindred.errors import ClientClosedError, ForkError
 
 _CANCELLED = "canceled by the caller"
 _CONNECTING_WITHIN_S = 1.0
@@ -72,43 +70,74 @@ class Cancellation:
 
 
 class Connections:
-    """One channel per endpoint, opened on first use."""
+    """One channel per endpoint for unary calls and batches, and further channels for streams.
 
-    def __init__(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
+    Nothing is opened before the first call, so a process can fork safely until then.
+    """
+
+    def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self._endpoints = endpoints
-        self._credentials = channel_credentials(tls) if tls else None
-        self._token = token
+        self._transport = transport
         self._lock = threading.Lock()
         self._closed = False
-        self._channels: dict[int, grpc.Channel] = {}
-        self._methods: dict[int, dict[str, Any]] = {}
+        self._process: int | None = None
+        """The ID of the process that opened the channels."""
+        self._channels: dict[int, Channel] = {}
+        self._streams = StreamChannels(transport, grpc)
         self._watches: dict[int, threading.Event] = {}
         endpoints.on_unreachable = self._watch
-        for index in range(len(endpoints.addresses)):
-            self.methods(index)
 
     @property
     def metadata(self) -> Metadata:
         """The metadata for a new call, with the current access token."""
-        return call_metadata(self._token)
+        return self._transport.metadata
+
+    def check_process(self) -> None:
+        """Raises if the channels were opened before a fork."""
+        if self._process is not None and self._process != os.getpid():
+            raise ForkError
 
     def methods(self, endpoint: int) -> dict[str, Any]:
         """Returns the stub methods of an endpoint, by name."""
-        methods = self._methods.get(endpoint)
-        return methods if methods is not None else self._open(endpoint)
+        self.check_process()
+        channel = self._channels.get(endpoint)
+        if channel is None:
+            for index in range(self._endpoints.configured):
+                self._open(index)
+            channel = self._open(endpoint)
+        return channel.methods
+
+    @contextmanager
+    def stream(self, endpoint: int) -> Iterator[dict[str, Any]]:
+        """Reserves room for one long-lived stream, and yields the stub methods to start it with."""
+        # The channel for unary calls is the one that notices when a failed endpoint recovers.
+        self.methods(endpoint)
+        address = self._endpoints.addresses[endpoint]
+        with self._lock:
+            self._check_open()
+            channel = self._streams.acquire(address)
+        try:
+            yield channel.methods
+        except grpc.RpcError as error:
+            channel.broken |= from_rpc_error(error).broken
+            raise
+        finally:
+            if self._streams.release(address, channel):
+                channel.raw.close()
 
     def close(self) -> None:
+        if self._process not in (None, os.getpid()):
+            return  # The channels belong to the parent process.
         with self._lock:
             self._closed = True
-            channels = list(self._channels.values())
+            channels = [*self._channels.values(), *self._streams.drain()]
             watches = list(self._watches.values())
             self._channels.clear()
-            self._methods.clear()
         for connecting in watches:
             # gRPC's polling thread prints an error if a channel closes while a connect request is pending.
             connecting.wait(_CONNECTING_WITHIN_S)
         for channel in channels:
-            channel.close()
+            channel.raw.close()
 
     def run(self, steps: Steps[T], cancellation: Cancellation | None) -> T:
         """Runs an operation to completion."""
@@ -161,18 +190,19 @@ class Connections:
         stream._start()
         while not stream._over:
             failure = None
-            request = stream._begin()
+            request = stream._begin(self._streams.load)
             try:
-                call = self.methods(stream._endpoint)[stream._method](request, metadata=self.metadata)
-                try:
-                    with cancellation._covers(call) if cancellation else nullcontext():
-                        for message in call:
-                            yield from stream._items(message)
-                            stream._used(message)
-                            if stream._over:
-                                return
-                finally:
-                    call.cancel()
+                with self.stream(stream._endpoint) as methods:
+                    call = methods[stream._method](request, metadata=self.metadata)
+                    try:
+                        with cancellation._covers(call) if cancellation else nullcontext():
+                            for message in call:
+                                yield from stream._items(message)
+                                stream._used(message)
+                                if stream._over:
+                                    return
+                    finally:
+                        call.cancel()
             except grpc.RpcError as error:
                 failure = from_rpc_error(error)
             except (ClientClosedError, ValueError) as error:
@@ -211,24 +241,17 @@ class Connections:
         if self._closed:
             raise ClientClosedError("client")
 
-    def _open(self, endpoint: int) -> dict[str, Any]:
+    def _open(self, endpoint: int) -> Channel:
         with self._lock:
             self._check_open()
-            if endpoint not in self._methods:
-                address = self._endpoints.addresses[endpoint]
-                if self._credentials is None:
-                    channel = grpc.insecure_channel(address, CHANNEL_OPTIONS)
-                else:
-                    channel = grpc.secure_channel(address, self._credentials, CHANNEL_OPTIONS)
-                self._channels[endpoint] = channel
-                self._methods[endpoint] = {
-                    **vars(KeyValueServiceStub(channel)),
-                    **vars(TopologyServiceStub(channel)),
-                    **vars(WatchServiceStub(channel)),
-                }
-            methods = self._methods[endpoint]
+            channel = self._channels.get(endpoint)
+            if channel is not None:
+                return channel
+            self._process = os.getpid()
+            address = self._endpoints.addresses[endpoint]
+            channel = self._channels[endpoint] = self._transport.open(grpc, address)
         self._watch(endpoint, connect=True)
-        return methods
+        return channel
 
     def _watch(self, endpoint: int, *, connect: bool = False) -> None:
         """Monitors a connection until it is ready.
@@ -237,9 +260,9 @@ class Connections:
         subscriber.
         """
         with self._lock:
-            channel = self._channels.get(endpoint)
-            if channel is None or endpoint in self._watches:
+            if endpoint not in self._channels or endpoint in self._watches:
                 return
+            channel = self._channels[endpoint].raw
             connecting = self._watches[endpoint] = threading.Event()
         connect_requested = connect
 

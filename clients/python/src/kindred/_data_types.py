@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Generic, Literal, TypeAlias, TypeVar
 
 from kindred import _wire
+from kindred._checks import check, check_given
 from kindred._operations import Operations
 from kindred._steps import Steps
 from kindred.errors import InvalidRequestError, KindredError, Outcome, Reason
@@ -62,11 +63,12 @@ class Field:
         key: str | bytes,
         *,
         path: str | Sequence[str] = (),
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
         exact: bool = False,
     ) -> None:
+        check_given(path=path, ttl=ttl, read=read, write=write, exact=exact)
         self._operations = operations
         self._bucket = bucket
         self._key = key
@@ -249,6 +251,7 @@ def _extreme(extreme: Extreme, value: types_pb2.MergedValue) -> int | None:
 
 
 def _bytes(member: str) -> bytes:
+    check("member", member)
     return member.encode(errors="surrogateescape")
 
 

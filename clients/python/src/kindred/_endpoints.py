@@ -30,8 +30,8 @@ class Endpoints:
         for address in self.addresses:
             if ":" not in address:
                 raise InvalidRequestError(f'an endpoint must have the form "host:port", got {address!r}')
-        self._configured = len(self.addresses)
-        self._states = [Reachability.CONNECTING] * self._configured
+        self.configured = len(self.addresses)
+        self._states = [Reachability.CONNECTING] * self.configured
         self._cursor = itertools.count()
         self.on_unreachable: Callable[[int], None] = lambda _index: None
         """Called when an endpoint becomes unreachable, so that the client can monitor it for recovery."""
@@ -67,16 +67,32 @@ class Endpoints:
         for replica in replicas:
             if self._states[replica] is not Reachability.BROKEN and replica not in tried:
                 return replica
-        start = next(self._cursor) % self._configured
+        start = next(self._cursor) % self.configured
         if not tried and self._states[start] is Reachability.READY:
             return start
-        recent = tried[-(self._configured - 1) :] if self._configured > 1 else ()
-        candidates: list[int] = [*range(start, self._configured), *range(start)]
+        recent = self._recent(tried)
+        candidates: list[int] = [*range(start, self.configured), *range(start)]
         best = min(candidates, key=lambda index: self._rank(index, recent))
         if self._states[best] is Reachability.BROKEN:
-            discovered = range(self._configured, len(self.addresses))
+            discovered = range(self.configured, len(self.addresses))
             return next((index for index in discovered if self.is_ready(index) and index not in tried), best)
         return best
+
+    def pick_least_loaded(self, load: Callable[[str], int], tried: Sequence[int]) -> int:
+        """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried."""
+        usual = self.pick((), tried)
+        recent = self._recent(tried)
+        working = [
+            index for index in range(self.configured) if self._states[index] is not Reachability.BROKEN
+        ]
+        return min(
+            working,
+            key=lambda index: (index in recent, load(self.addresses[index]), index != usual),
+            default=usual,
+        )
+
+    def _recent(self, tried: Sequence[int]) -> Sequence[int]:
+        return tried[-(self.configured - 1) :] if self.configured > 1 else ()
 
     def _rank(self, index: int, recent: Collection[int]) -> tuple[bool, bool, bool]:
         state = self._states[index]

@@ -38,6 +38,7 @@ _BROKEN = re.compile(
     "Internal error from Core|RST_STREAM|Stream removed|GOAWAY|[Ss]ocket|[Cc]onnection|[Tt]ransport"
     "|Broken pipe|recvmsg"
 )
+_TOO_LARGE_FOR_PROXY = re.compile(r"status\D{0,10}413\b")
 _SOMETIMES_BROKEN = frozenset({grpc.StatusCode.CANCELLED, grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN})
 
 
@@ -58,6 +59,10 @@ class Failure:
 
     token_expired: bool = False
     """True if the stream's access token expired while the stream was open."""
+
+    @property
+    def reason(self) -> Reason:
+        return self.detail.reason if self.detail else Reason.UNSPECIFIED
 
     @property
     def broken(self) -> bool:
@@ -110,6 +115,11 @@ def from_rpc_error(error: grpc.RpcError) -> Failure:
     code = error.code()
     message = error.details() or ""
     detail = _detail_in(error.trailing_metadata())
+    if detail is None and _TOO_LARGE_FOR_PROXY.search(message):
+        message += (
+            ": a proxy limits the size of a request, and counts a whole pipeline as one request. "
+            "In nginx, set client_max_body_size to 0"
+        )
     unreachable = no_connection(message) if code is grpc.StatusCode.UNAVAILABLE else None
     return Failure(code, message, detail, unreachable is None, error, unreachable)
 

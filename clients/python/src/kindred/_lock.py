@@ -17,11 +17,12 @@ import grpc
 
 from kindred import _wire
 from kindred._attempts import DELAY_MAX_S, FIRST_DELAY_S
+from kindred._checks import check_given, duration
 from kindred._failure import Failure
 from kindred._operations import EXACT, Operations
 from kindred._steps import Sleep, Steps
 from kindred.conditions import CompareResult, NotApplied
-from kindred.errors import ClientClosedError, InvalidRequestError, KindredError, Outcome, Reason
+from kindred.errors import ClientClosedError, ForkError, InvalidRequestError, KindredError, Outcome, Reason
 from kindred.v1 import types_pb2
 from kindred.values import Context, Found
 
@@ -59,18 +60,20 @@ def take(
     operations: Operations,
     bucket: str,
     name: str,
-    ttl: timedelta,
-    wait: timedelta | None,
+    ttl: timedelta | float,
+    wait: timedelta | float | None,
     holder: str | None,
 ) -> Steps[Holding]:
     """Waits until the lock is free and acquires it. Transient failures don't end the wait."""
+    check_given(holder=holder)
+    ttl = duration("ttl", ttl)
     seconds = ttl.total_seconds()
     if seconds <= 0:
         raise InvalidRequestError(f"ttl must be greater than 0 seconds, got {seconds}")
     # Time out each call after one TTL. If a response took any longer, the lease might already have expired.
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
-    wait_until = None if wait is None else operations.clock() + wait.total_seconds()
+    wait_until = None if wait is None else operations.clock() + duration("wait", wait).total_seconds()
     acquisition = _Acquisition(operations, bucket, name, ttl, holder)
     for tries in itertools.count(1):
         try:
@@ -135,7 +138,7 @@ class _Acquisition:
 
 def _is_transient(error: KindredError, *, first_try: bool) -> bool:
     """Returns True if the failure may be temporary, as during a restart, leader change or overload."""
-    if isinstance(error, ClientClosedError):
+    if isinstance(error, ClientClosedError | ForkError):
         return False
     # If the first try reaches no node, the address or the TLS settings are probably wrong.
     if first_try and error.detail is None and error.outcome is Outcome.NOT_APPLIED:

@@ -14,6 +14,10 @@ _CERTIFICATE = "the certificate of the node"
 # Configuration errors that an operator must fix.
 _MISCONFIGURATIONS = (
     (
+        "http1\\.x server|Expected SETTINGS frame",
+        "the port doesn't serve gRPC, and may be a node's HTTP port: use the client port (7400 by default)",
+    ),
+    (
         "WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG",
         "the port uses plaintext instead of TLS: omit the tls option, or enable TLS on the node",
     ),

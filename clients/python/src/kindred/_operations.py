@@ -9,6 +9,8 @@ from typing import Any, cast
 
 from kindred import _wire
 from kindred._attempts import Attempts
+from kindred._checks import check_options
+from kindred._default_levels import LinearizableBuckets
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure
 from kindred._placement import Placements
@@ -55,15 +57,28 @@ class Operations:
         self.placements = placements
         self.clock = clock
         self.jitter = jitter
+        self.linearizable = LinearizableBuckets(clock)
 
     def with_settings(self, settings: Settings) -> Operations:
         """Returns a copy that has different settings and shares the endpoint state."""
-        return Operations(settings, self.endpoints, self.placements, self.clock, self.jitter)
+        other = Operations(settings, self.endpoints, self.placements, self.clock, self.jitter)
+        other.linearizable = self.linearizable
+        return other
 
-    def get(self, bucket: str, key: str | bytes, read: ReadOptions | None = None) -> Steps[GetResult]:
+    def get(
+        self,
+        bucket: str,
+        key: str | bytes,
+        read: ReadOptions | None = None,
+        min_context: Context | None = None,
+    ) -> Steps[GetResult]:
         name = _wire.key_bytes(key)
         request = self.requests.get(bucket, name, read)
-        response: kv_pb2.GetResponse = yield from self._unary("Get", request, bucket, name)
+        if min_context is not None:
+            request.options.min_context = min_context.token
+        response: kv_pb2.GetResponse = yield from self._unary(
+            "Get", request, bucket, name, inherited=read is None
+        )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
         return _wire.get_result(response)
@@ -74,16 +89,16 @@ class Operations:
         key: str | bytes,
         value: ValueLike,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
         response: kv_pb2.PutResponse = yield from self._unary(
-            "Put", request, bucket, request.key.key, request.options.request_id
+            "Put", request, bucket, request.key.key, request.options.request_id, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
@@ -94,13 +109,13 @@ class Operations:
         bucket: str,
         key: str | bytes,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> Steps[PutResult]:
         request = self.requests.delete(bucket, key, context, blind, write)
         response: kv_pb2.DeleteResponse = yield from self._unary(
-            "Delete", request, bucket, request.key.key, request.options.request_id
+            "Delete", request, bucket, request.key.key, request.options.request_id, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
@@ -109,12 +124,14 @@ class Operations:
     def put_if_absent(
         self, bucket: str, key: str | bytes, value: ValueLike, options: PutIfAbsentOptions
     ) -> Steps[CompareResult]:
+        check_options(options, PutIfAbsentOptions)
         put = cast("CompareAndSetOptions", {**options, "absent": True})
         return self.compare_and_set(bucket, key, value, put)
 
     def compare_and_set(
         self, bucket: str, key: str | bytes, value: ValueLike, options: CompareAndSetOptions
     ) -> Steps[CompareResult]:
+        check_options(options, CompareAndSetOptions)
         request = self.requests.put(
             bucket,
             key,
@@ -132,6 +149,7 @@ class Operations:
     def compare_and_delete(
         self, bucket: str, key: str | bytes, options: CompareAndDeleteOptions
     ) -> Steps[CompareResult]:
+        check_options(options, CompareAndDeleteOptions)
         write = replace(EXACT, request_id=options.get("request_id"))
         request = self.requests.delete(bucket, key, None, None, write)
         _wire.set_condition(request, options)
@@ -163,14 +181,14 @@ class Operations:
         bucket: str,
         key: str | bytes,
         *,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
-        context: Context | None = None,
+        context: Context | str | None = None,
         write: WriteOptions | None = None,
     ) -> Steps[TouchResult]:
         request = self.requests.touch(bucket, key, ttl, expire_time, context, write)
         response: kv_pb2.TouchResponse = yield from self._unary(
-            "Touch", request, bucket, request.key.key, request.options.request_id
+            "Touch", request, bucket, request.key.key, request.options.request_id, inherited=write is None
         )
         return _wire.touch_result(response)
 
@@ -179,13 +197,13 @@ class Operations:
         bucket: str,
         key: str | bytes,
         changes: Sequence[kv_pb2.Change],
-        ttl: timedelta | None,
+        ttl: timedelta | float | None,
         write: WriteOptions | None,
     ) -> Steps[kv_pb2.UpdateResponse]:
         """Applies changes to a CRDT."""
         request = self.requests.update(bucket, key, changes, ttl, write)
         response: kv_pb2.UpdateResponse = yield from self._unary(
-            "Update", request, bucket, request.key.key, request.options.request_id
+            "Update", request, bucket, request.key.key, request.options.request_id, inherited=write is None
         )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
@@ -193,12 +211,13 @@ class Operations:
 
     def merged(self, bucket: str, key: str | bytes, read: ReadOptions | None) -> Steps[types_pb2.MergedValue]:
         """Reads a CRDT."""
-        options = read or self.settings.read
-        if options is not None:
+        request = self.requests.get(bucket, key, read)
+        if request.options.omit_data:
             # Ignore `omit_data`, which would make a counter read as 0.
-            options = replace(options, omit_data=False)
-        request = self.requests.get(bucket, key, options)
-        response: kv_pb2.GetResponse = yield from self._unary("Get", request, bucket, request.key.key)
+            request.options.omit_data = False
+        response: kv_pb2.GetResponse = yield from self._unary(
+            "Get", request, bucket, request.key.key, inherited=read is None
+        )
         if self.placements is not None:
             self.placements.saw(bucket, response.report.topology_epoch)
         return _wire.merged_value(response)
@@ -208,7 +227,7 @@ class Operations:
     ) -> Steps[WriteOutcome]:
         request = self.requests.write_outcome(bucket, key, request_id, read)
         response: kv_pb2.GetWriteOutcomeResponse = yield from self._unary(
-            "GetWriteOutcome", request, bucket, request.key.key
+            "GetWriteOutcome", request, bucket, request.key.key, inherited=read is None
         )
         return _wire.write_outcome(response)
 
@@ -220,20 +239,29 @@ class Operations:
             yield from self.fetch_placement(bucket)
         return self.placements.replica_ids(bucket, _wire.key_bytes(key))
 
+    def read(self, method: str, request: Any) -> Steps[Any]:
+        """Makes a read-only call that any node can serve."""
+        return self._unary(method, request, "", None)
+
     def _unary(
         self,
         method: str,
         request: Any,
         bucket: str,
-        key: bytes,
+        key: bytes | None,
         request_id: bytes = b"",
         attempts: Attempts | None = None,
+        *,
+        inherited: bool = False,
     ) -> Steps[Any]:
+        """Makes a call with retries. `inherited` is true if the request has the client's default options."""
+        if inherited:
+            self.linearizable.prepare(bucket, request.options)
         settings = self.settings
         now = self.clock()
         deadline = now + settings.timeout
         replicas: Sequence[int] = ()
-        if self.placements is not None:
+        if self.placements is not None and key is not None:
             if self.placements.should_fetch(bucket, now):
                 yield from self.fetch_placement(bucket, min(_PLACEMENT_TIMEOUT_S, settings.timeout / 2))
                 now = self.clock()
@@ -244,6 +272,9 @@ class Operations:
             reply = yield Call(method, request, endpoint, deadline - now)
             if not isinstance(reply, Failure):
                 return reply
+            if inherited and self.linearizable.corrects(bucket, request.options, reply):
+                inherited, now = False, self.clock()
+                continue
             if reply.broken:
                 self.endpoints.broke(endpoint)
             if attempts is None:

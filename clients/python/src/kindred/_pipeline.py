@@ -40,7 +40,7 @@ S = TypeVar("S")
 class Pipelined(Generic[S]):
     """A pending operation. `sink` is the blocking or asyncio future that receives its result."""
 
-    __slots__ = ("attempts", "bucket", "key", "message", "result_of", "sink", "size", "tried")
+    __slots__ = ("attempts", "bucket", "inherited", "key", "message", "result_of", "sink", "size", "tried")
 
     def __init__(
         self,
@@ -59,6 +59,8 @@ class Pipelined(Generic[S]):
         self.sink = sink
         self.size = message.ByteSize()
         self.tried: list[int] = []
+        self.inherited = False
+        """True if the operation has the client's default options."""
 
 
 class Completion(Generic[S]):
@@ -124,6 +126,7 @@ class PipelineCore(Generic[S]):
         request: kv_pb2.GetRequest | kv_pb2.PutRequest | kv_pb2.DeleteRequest | kv_pb2.TouchRequest,
         result_of: Callable[[kv_pb2.OperationResult], Any],
         sink: S,
+        inherited: bool = False,
     ) -> tuple[Stream[S], bool]:
         """Queues an operation. Returns its stream, and True if the caller must open that stream."""
         settings = self._operations.settings
@@ -138,6 +141,9 @@ class PipelineCore(Generic[S]):
             raise InvalidRequestError(
                 f"an operation must be at most {OPERATION_BYTES_MAX:,} bytes, got {pipelined.size:,}"
             )
+        if inherited and (settings.read is not None or write):
+            pipelined.inherited = True
+            self._operations.linearizable.prepare(pipelined.bucket, _options_of(message))
         self.outstanding += 1
         return self._assign(pipelined)
 
@@ -275,16 +281,24 @@ class PipelineCore(Generic[S]):
         self, pipelined: Pipelined[S], endpoint: int, failure: Failure, completed: list[Completion[S]]
     ) -> None:
         now = self._operations.clock()
+        options = _options_of(pipelined.message)
+        if pipelined.inherited and self._operations.linearizable.corrects(pipelined.bucket, options, failure):
+            pipelined.inherited = False
+            heapq.heappush(self._later, (now, next(self._ids), pipelined))
+            return
         address = self._endpoints.addresses[endpoint]
         delay = pipelined.attempts.failed(failure, address, now, self._operations.jitter())
         if delay is None:
             completed.append(Completion(pipelined.sink, error=pipelined.attempts.error()))
         else:
             if pipelined.attempts.outcome is Outcome.UNKNOWN:
-                message = pipelined.message
-                getattr(message, message.WhichOneof("op") or "").options.retry = True
+                options.retry = True
             pipelined.tried.append(endpoint)
             heapq.heappush(self._later, (now + delay, next(self._ids), pipelined))
+
+
+def _options_of(message: kv_pb2.Operation) -> Any:
+    return getattr(message, message.WhichOneof("op") or "").options
 
 
 def _is_outdated(stream: Stream[S]) -> bool:

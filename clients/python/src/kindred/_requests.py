@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from kindred import _wire
+from kindred._checks import check, context_token
 from kindred._settings import Settings
 from kindred.options import Blind, ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2
@@ -21,9 +22,16 @@ class Requests:
         self._read = settings.read
         self._write = settings.write
 
+    def write_options(self, write: WriteOptions | None) -> WriteOptions:
+        """Returns the options of a call, or the client's defaults if the call has none."""
+        if write is None:
+            return self._write
+        check("write", write)
+        return write
+
     def get(self, bucket: str, key: str | bytes, read: ReadOptions | None) -> kv_pb2.GetRequest:
         name = _wire.key_message(bucket, _wire.key_bytes(key))
-        options = read or self._read
+        options = self._read if read is None else read
         if options is None:
             return kv_pb2.GetRequest(key=name)
         return kv_pb2.GetRequest(key=name, options=_wire.read_options(options))
@@ -33,14 +41,14 @@ class Requests:
         bucket: str,
         key: str | bytes,
         value: ValueLike,
-        context: Context | None,
+        context: Context | str | None,
         blind: Blind | None,
-        ttl: timedelta | None,
+        ttl: timedelta | float | None,
         expire_time: datetime | None,
         keep_expiry: bool,
         write: WriteOptions | None,
     ) -> kv_pb2.PutRequest:
-        options = write or self._write
+        options = self.write_options(write)
         request = kv_pb2.PutRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),
             value=_wire.value_message(value),
@@ -54,11 +62,11 @@ class Requests:
         self,
         bucket: str,
         key: str | bytes,
-        context: Context | None,
+        context: Context | str | None,
         blind: Blind | None,
         write: WriteOptions | None,
     ) -> kv_pb2.DeleteRequest:
-        options = write or self._write
+        options = self.write_options(write)
         request = kv_pb2.DeleteRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),
             options=_wire.write_options(options, request_id(options)),
@@ -70,15 +78,15 @@ class Requests:
         self,
         bucket: str,
         key: str | bytes,
-        ttl: timedelta | None,
+        ttl: timedelta | float | None,
         expire_time: datetime | None,
-        context: Context | None,
+        context: Context | str | None,
         write: WriteOptions | None,
     ) -> kv_pb2.TouchRequest:
-        options = write or self._write
+        options = self.write_options(write)
         request = kv_pb2.TouchRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),
-            context=context.token if context else b"",
+            context=b"" if context is None else context_token("context", context),
             options=_wire.write_options(options, request_id(options)),
         )
         _wire.set_touch_expiry(request, ttl, expire_time)
@@ -89,12 +97,12 @@ class Requests:
         bucket: str,
         key: str | bytes,
         changes: Iterable[kv_pb2.Change],
-        ttl: timedelta | None,
+        ttl: timedelta | float | None,
         write: WriteOptions | None,
     ) -> kv_pb2.UpdateRequest:
         # Always use a new request ID, because the server would treat a reused ID as a retry and drop the
         # change.
-        options = replace(write or self._write, request_id=None)
+        options = replace(self.write_options(write), request_id=None)
         return kv_pb2.UpdateRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),
             changes=changes,
@@ -105,13 +113,17 @@ class Requests:
     def write_outcome(
         self, bucket: str, key: str | bytes, request_id: bytes, read: ReadOptions | None
     ) -> kv_pb2.GetWriteOutcomeRequest:
-        options = read or self._read
+        options = self._read if read is None else read
+        check("request_id", request_id)
         return kv_pb2.GetWriteOutcomeRequest(
             key=_wire.key_message(bucket, _wire.key_bytes(key)),
             request_id=request_id,
-            options=_wire.read_options(options) if options else None,
+            options=None if options is None else _wire.read_options(options),
         )
 
 
 def request_id(options: WriteOptions) -> bytes:
-    return os.urandom(_wire.REQUEST_ID_BYTES) if options.request_id is None else options.request_id
+    if options.request_id is None:
+        return os.urandom(_wire.REQUEST_ID_BYTES)
+    check("request_id", options.request_id)
+    return options.request_id

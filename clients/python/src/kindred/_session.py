@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, TypeAlias
 
 from kindred import _wire
+from kindred._checks import check, check_given
 from kindred._operations import Operations
 from kindred._steps import Steps
 from kindred._update import update
@@ -31,6 +32,7 @@ class SessionOperations:
     """Operations that use the session's contexts. Operations on the same key must not overlap."""
 
     def __init__(self, operations: Operations, keys_max: int) -> None:
+        check("keys_max", keys_max)
         if keys_max < 1:
             raise InvalidRequestError(f"keys_max must be at least 1, got {keys_max}")
         self._operations = operations
@@ -39,8 +41,7 @@ class SessionOperations:
 
     def get(self, bucket: str, key: str | bytes, read: ReadOptions | None = None) -> Steps[GetResult]:
         name = session_key(bucket, key)
-        read = self._with_min_context(name, read or self._operations.settings.read)
-        result = yield from self._operations.get(bucket, key, read)
+        result = yield from self._operations.get(bucket, key, read, self._recall(name))
         self._remember(name, result.context)
         return result
 
@@ -50,7 +51,7 @@ class SessionOperations:
         key: str | bytes,
         value: ValueLike,
         *,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
@@ -82,14 +83,16 @@ class SessionOperations:
         change: Callable[[Value | None], Any],
         *,
         resolver: Resolver | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         read: ReadOptions | None = None,
         write: WriteOptions | None = None,
     ) -> Steps[UpdateResult]:
         name = session_key(bucket, key)
-        read = self._with_min_context(name, read or ReadOptions(consistency=Consistency.QUORUM))
+        check_given(read=read)
+        read = read or ReadOptions(consistency=Consistency.QUORUM)
+        read = replace(read, min_context=self._recall(name) or read.min_context)
         try:
             result = yield from update(
                 self._operations,
@@ -109,10 +112,6 @@ class SessionOperations:
             raise
         self._remember(name, result.context)
         return result
-
-    def _with_min_context(self, name: SessionKey, read: ReadOptions | None) -> ReadOptions | None:
-        seen = self._recall(name)
-        return read if seen is None else replace(read or ReadOptions(), min_context=seen)
 
     def _recall(self, name: SessionKey) -> Context | None:
         return self._contexts.get(name)

@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
-import grpc
-
+from kindred._checks import check, check_function, check_given
 from kindred.errors import InvalidRequestError
-from kindred.options import ReadOptions, Tls, WriteOptions
+from kindred.options import ReadOptions, WriteOptions
 from kindred.resolvers import Resolver
 
 # A record can be up to 8 MiB, and a response is slightly larger than its record.
@@ -48,19 +47,14 @@ class Settings:
     update_attempts: int | None = None
 
     def __post_init__(self) -> None:
+        check("timeout", self.timeout)
+        check("attempts", self.attempts)
+        check_given(read=self.read, write=self.write, update_attempts=self.update_attempts)
+        for bucket, resolver in self.resolvers.items():
+            check_function(f"the resolver for {bucket!r}", resolver)
         if not self.timeout > 0:
             raise InvalidRequestError(f"timeout must be greater than 0 seconds, got {self.timeout}")
         if self.attempts < 1:
             raise InvalidRequestError(f"attempts must be at least 1, got {self.attempts}")
         if self.update_attempts is not None and self.update_attempts < 1:
             raise InvalidRequestError(f"update_attempts must be at least 1, got {self.update_attempts}")
-
-
-def channel_credentials(tls: Tls) -> grpc.ChannelCredentials:
-    return grpc.ssl_channel_credentials(tls.ca, tls.key, tls.certificate)
-
-
-def call_metadata(token: Token | None) -> Metadata:
-    if callable(token):
-        token = token()
-    return (("authorization", f"Bearer {token}"),) if token else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any, Generic, TypeVar
 
@@ -56,10 +56,14 @@ class ResumedStream(ABC, Generic[R]):
         self._attempts = None
         self._tried = []
 
-    def _begin(self) -> Any:
-        self._endpoint = self._operations.endpoints.pick((), self._tried)
+    def _begin(self, load: Callable[[str], int]) -> Any:
+        """Returns the next request. `load` returns the number of this client's streams to an address."""
+        self._endpoint = self._pick(load)
         self._delivered = False
         return self._request
+
+    def _pick(self, load: Callable[[str], int]) -> int:
+        return self._operations.endpoints.pick((), self._tried)
 
     def _items(self, message: Any) -> Iterable[R]:
         self._start()
@@ -95,7 +99,7 @@ class ResumedStream(ABC, Generic[R]):
 
 
 def key_range(bucket: str, bounds: RangeOptions) -> types_pb2.KeyRange:
-    prefix, start, end = bounds.get("prefix", b""), bounds.get("start", b""), bounds.get("end", b"")
+    prefix, start, end = bounds.get("prefix") or b"", bounds.get("start") or b"", bounds.get("end") or b""
     key = _wire.key_bytes
     # An empty group selects only ungrouped keys. Grouped keys are excluded because the results don't include
     # group names.

@@ -13,6 +13,7 @@ import grpc
 
 from kindred import _wire
 from kindred._attempts import DELAY_MAX_S
+from kindred._checks import check_function, check_given
 from kindred._operations import Operations
 from kindred._steps import Apply, Sleep, Steps
 from kindred.errors import ConflictError, InvalidRequestError, KindredError, Outcome, Reason
@@ -20,7 +21,6 @@ from kindred.options import Consistency, OnConflict, ReadOptions, WriteOptions
 from kindred.resolvers import Resolver
 from kindred.values import (
     Conflict,
-    Context,
     Found,
     GetResult,
     PutResult,
@@ -62,13 +62,23 @@ def update(
     change: Callable[[Value | None], Any],
     *,
     resolver: Resolver | None = None,
-    ttl: timedelta | None = None,
+    ttl: timedelta | float | None = None,
     expire_time: datetime | None = None,
     keep_expiry: bool = False,
     read: ReadOptions | None = None,
     write: WriteOptions | None = None,
+    new_key_expires: bool = False,
 ) -> Steps[UpdateResult]:
-    """Updates a key. Calls `change` again only if the previous write definitely wasn't applied."""
+    """Updates a key. Calls `change` again only if the previous write definitely wasn't applied.
+
+    With `new_key_expires`, `keep_expiry` doesn't apply to an absent key, which gets the bucket's TTL.
+    """
+    check_function("change", change)
+    if resolver is not None:
+        check_function("resolver", resolver)
+    check_given(ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, read=read, write=write)
+    if keep_expiry and (ttl is not None or expire_time is not None):
+        raise InvalidRequestError("specify at most one of ttl, expire_time and keep_expiry")
     settings = operations.settings
     races = _Races(operations)
     resolver = resolver or settings.resolvers.get(_wire.bucket_name(bucket))
@@ -80,21 +90,22 @@ def update(
     for _ in _attempt_numbers(settings.update_attempts):
         races.start_attempt()
         seen = yield from operations.get(bucket, key, read)
-        current = _resolved(seen, resolver)
+        current = resolved(seen, resolver)
         wanted = yield Apply(change, current)
         if wanted is KEEP:
             return UpdateResult(current, seen.context, 0)
         value = None if wanted is DELETE else _wire.value_of(wanted)
+        keeps = keep_expiry and not (new_key_expires and current is None)
         try:
             stored = yield from _store(
                 operations,
                 bucket,
                 key,
                 value,
-                seen.context,
+                seen,
                 ttl=ttl,
                 expire_time=expire_time,
-                keep_expiry=keep_expiry,
+                keep_expiry=keeps,
                 write=write,
             )
         except KindredError as error:
@@ -147,12 +158,12 @@ def _merge_siblings(
         try:
             seen = yield from operations.get(bucket, key, replace(read, min_context=context))
             context = seen.context
-            value = _resolved(seen, resolver)
+            value = resolved(seen, resolver)
             versions = versions_of(seen)
             result = UpdateResult(value, context, max(1, len(versions)))
             if len(versions) <= 1 or any(version.has_seen(stored.dot) for version in versions):
                 return result
-            stored = yield from _store(operations, bucket, key, value, context, keep_expiry=True, write=write)
+            stored = yield from _store(operations, bucket, key, value, seen, keep_expiry=True, write=write)
         except Exception as error:
             # Catch resolver errors too, because the caller must always learn that the write was applied.
             if isinstance(error, KindredError):
@@ -209,7 +220,7 @@ def _attempt_numbers(limit: int | None) -> Iterable[int]:
     return itertools.count() if limit is None else range(limit)
 
 
-def _resolved(seen: GetResult, resolver: Resolver | None) -> Value | None:
+def resolved(seen: GetResult, resolver: Resolver | None) -> Value | None:
     match seen:
         case Found(value):
             return value
@@ -220,8 +231,8 @@ def _resolved(seen: GetResult, resolver: Resolver | None) -> Value | None:
                     versions=versions,
                     context=context,
                 )
-            resolved = resolver(versions)
-            return None if resolved is None else _wire.value_of(resolved)
+            merged = resolver(versions)
+            return None if merged is None else _wire.value_of(merged)
     return None
 
 
@@ -230,15 +241,18 @@ def _store(
     bucket: str,
     key: str | bytes,
     value: Value | None,
-    context: Context,
+    seen: GetResult,
     *,
-    ttl: timedelta | None = None,
+    ttl: timedelta | float | None = None,
     expire_time: datetime | None = None,
     keep_expiry: bool = False,
     write: WriteOptions | None,
 ) -> Steps[PutResult]:
+    context = seen.context
     if value is None:
         return (yield from operations.delete(bucket, key, context=context, write=write))
+    if keep_expiry and (latest := _expire_time(seen)) is not None:
+        expire_time, keep_expiry = latest, False
     steps = operations.put(
         bucket,
         key,
@@ -250,6 +264,19 @@ def _store(
         write=write,
     )
     return (yield from steps)
+
+
+def _expire_time(seen: GetResult) -> datetime | None:
+    """Returns the expiration time to send instead of `keep_expiry`, or None to leave it to the server.
+
+    The server copies the time from the versions that a write replaces. If a racing write has already replaced
+    them, or they have just expired, it finds none and stores the value permanently. A linearizable key is
+    exempt, because its write fails if the key has changed, and a concurrent touch must be preserved.
+    """
+    times = [version.expire_time for version in versions_of(seen) if not version.deleted]
+    if seen.revision is not None or None in times:
+        return None
+    return max((time for time in times if time is not None), default=None)
 
 
 def _lost_race(error: KindredError) -> bool:

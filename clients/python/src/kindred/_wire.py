@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
@@ -10,6 +11,7 @@ import grpc
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from kindred._checks import check, check_given, context_token, duration, wrong_type
 from kindred.errors import (
     ErrorDetail,
     InvalidRequestError,
@@ -53,7 +55,11 @@ _MICROSECOND = timedelta(microseconds=1)
 
 
 def key_bytes(key: str | bytes) -> bytes:
-    return key.encode() if isinstance(key, str) else key
+    if isinstance(key, str):
+        return key.encode()
+    if not isinstance(key, bytes):
+        raise wrong_type("key", "a str or bytes", key)
+    return key
 
 
 def split_place(place: str) -> tuple[str, str]:
@@ -62,6 +68,8 @@ def split_place(place: str) -> tuple[str, str]:
     A trailing slash stays in the bucket name, so the server rejects it. Otherwise, a program that passed
     an empty group by mistake would access the ungrouped keys.
     """
+    if not isinstance(place, str):
+        raise wrong_type("bucket", "a str", place)
     bucket, _, group = place.partition("/")
     return (bucket, group) if group else (place, "")
 
@@ -96,25 +104,34 @@ def value_of(value: ValueLike) -> Value:
             return Value(value.encode())
         case bytes():
             return Value(value)
-    raise InvalidRequestError(f"a value must be a Value, bytes or str, got {type(value).__name__}")
+    raise wrong_type(
+        "a value", "a Value, bytes or str (for JSON, use Value.from_json or client.bucket)", value
+    )
 
 
 def value_message(value: ValueLike) -> types_pb2.Value:
     if isinstance(value, bytes):
         return types_pb2.Value(data=value)
     value = value_of(value)
+    if not isinstance(value.data, bytes):
+        raise wrong_type("Value.data", "bytes", value.data)
     return types_pb2.Value(data=value.data, content_type=value.content_type, metadata=value.metadata)
 
 
 def read_options(options: ReadOptions) -> types_pb2.ReadOptions:
+    check("read", options)
+    check_given(omit_data=options.omit_data, on_conflict=options.on_conflict)
     message = types_pb2.ReadOptions(omit_data=options.omit_data)
     if options.consistency is not None:
         _set_strength(message, options.consistency)
     if options.min_context is not None:
-        message.min_context = options.min_context.token
+        message.min_context = context_token("min_context", options.min_context)
     if options.on_conflict is not None:
         message.on_conflict = _number(options.on_conflict)
+    if not isinstance(options.fallback, Iterable):
+        raise wrong_type("fallback", "a sequence of Consistency members", options.fallback)
     for level in options.fallback:
+        check("fallback", level)
         message.fallback.append(_number(level))
     return message
 
@@ -129,20 +146,23 @@ def write_options(options: WriteOptions, request_id: bytes) -> types_pb2.WriteOp
     if options.consistency is not None:
         _set_strength(message, options.consistency)
     if options.handoff is not None:
+        check("handoff", options.handoff)
         message.handoff = _number(options.handoff)
     if options.durability is not None:
+        check("durability", options.durability)
         message.durability = _number(options.durability)
     return message
 
 
 def set_causality(
-    message: kv_pb2.PutRequest | kv_pb2.DeleteRequest, context: Context | None, blind: Blind | None
+    message: kv_pb2.PutRequest | kv_pb2.DeleteRequest, context: Context | str | None, blind: Blind | None
 ) -> None:
     if context is not None and blind is not None:
         raise InvalidRequestError("specify context or blind, not both")
     if context is not None:
-        message.context = context.token
+        message.context = context_token("context", context)
     elif blind is not None:
+        check("blind", blind)
         message.blind = _number(blind)
 
 
@@ -167,8 +187,9 @@ def set_condition(
 
 
 def set_put_expiry(
-    message: kv_pb2.PutRequest, ttl: timedelta | None, expire_time: datetime | None, keep_expiry: bool
+    message: kv_pb2.PutRequest, ttl: timedelta | float | None, expire_time: datetime | None, keep_expiry: bool
 ) -> None:
+    check("keep_expiry", keep_expiry)
     if (ttl is not None) + (expire_time is not None) + keep_expiry > 1:
         raise InvalidRequestError("specify at most one of ttl, expire_time and keep_expiry")
     if keep_expiry:
@@ -180,7 +201,7 @@ def set_put_expiry(
 
 
 def set_touch_expiry(
-    message: kv_pb2.TouchRequest, ttl: timedelta | None, expire_time: datetime | None
+    message: kv_pb2.TouchRequest, ttl: timedelta | float | None, expire_time: datetime | None
 ) -> None:
     if ttl is not None and expire_time is not None:
         raise InvalidRequestError("specify ttl or expire_time, not both; omit both to never expire the key")
@@ -192,13 +213,14 @@ def set_touch_expiry(
         message.never = True
 
 
-def duration_message(span: timedelta) -> Duration:
+def duration_message(ttl: timedelta | float) -> Duration:
     message = Duration()
-    message.FromTimedelta(span)
+    message.FromTimedelta(duration("ttl", ttl))
     return message
 
 
 def timestamp_message(moment: datetime) -> Timestamp:
+    check("expire_time", moment)
     if moment.tzinfo is None:
         raise InvalidRequestError("a datetime must have a time zone, as in datetime.now(timezone.utc)")
     seconds, micros = divmod((moment - _EPOCH) // _MICROSECOND, 1_000_000)
@@ -213,6 +235,7 @@ def _number(member: enum.Enum) -> Any:
 def _set_strength(
     message: types_pb2.ReadOptions | types_pb2.WriteOptions, strength: Consistency | int
 ) -> None:
+    check("consistency", strength)
     if isinstance(strength, Consistency):
         message.consistency = _number(strength)
     elif strength >= 0:

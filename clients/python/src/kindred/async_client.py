@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import asynccontextmanager
 from datetime import datetime, timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast, overload
 
-from kindred import _batch, _lock, _update
+from kindred import _admin, _batch, _lock, _update
 from kindred._asyncio import Connections
 from kindred._base import BaseClient
 from kindred._batch import BatchItem, Mutation
+from kindred._channels import Transport
 from kindred._data_types import Field
 from kindred._endpoints import Endpoints
 from kindred._pipeline import IN_FLIGHT
-from kindred._session import SESSION_KEYS_MAX, SessionKey, SessionOperations, session_key
-from kindred._settings import Token
+from kindred._session import SESSION_KEYS_MAX
+from kindred._typed import Codec, TypedOperations, V, ValueResolver
 from kindred._update import Verdict
+from kindred.async_bucket import AsyncBucket
 from kindred.async_data_types import (
     AsyncCounter,
     AsyncExtremum,
@@ -28,9 +28,12 @@ from kindred.async_data_types import (
 )
 from kindred.async_lock import AsyncLock
 from kindred.async_pipeline import AsyncPipeline
+from kindred.async_session import AsyncSession as AsyncSession
+from kindred.batch_results import AsyncBatchResults
 from kindred.conditions import CompareResult
 from kindred.options import (
     Blind,
+    BucketSettings,
     CompareAndDeleteOptions,
     CompareAndSetOptions,
     CountOptions,
@@ -38,7 +41,6 @@ from kindred.options import (
     PutIfAbsentOptions,
     ReadOptions,
     ScanOptions,
-    Tls,
     WatchOptions,
     WriteOptions,
 )
@@ -69,8 +71,8 @@ class AsyncClient(BaseClient):
 
     _connections: Connections
 
-    def _connect(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
-        self._connections = Connections(endpoints, tls, token)
+    def _connect(self, endpoints: Endpoints, transport: Transport) -> None:
+        self._connections = Connections(endpoints, transport)
 
     async def close(self) -> None:
         """Closes all connections. In-flight operations fail with CANCELLED."""
@@ -83,6 +85,37 @@ class AsyncClient(BaseClient):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.close()
+
+    # ---- Buckets --------------------------------------------------------------------------
+
+    @overload
+    def bucket(self, name: str) -> AsyncBucket[Any]: ...
+
+    @overload
+    def bucket(
+        self,
+        name: str,
+        value_type: type[V] | None = None,
+        *,
+        resolver: ValueResolver[V] | None = None,
+        codec: Codec[V] | None = None,
+    ) -> AsyncBucket[V]: ...
+
+    def bucket(
+        self,
+        name: str,
+        value_type: type[V] | None = None,
+        *,
+        resolver: ValueResolver[V] | None = None,
+        codec: Codec[V] | None = None,
+    ) -> AsyncBucket[V]:
+        """Returns a typed view of a bucket. See `Client.bucket`."""
+        typed = TypedOperations(self._operations, name, value_type, resolver, codec)
+        return AsyncBucket(typed, self._connections)
+
+    async def ensure_bucket(self, name: str, **settings: Unpack[BucketSettings]) -> bool:
+        """Creates a bucket unless it exists. See `Client.ensure_bucket`."""
+        return await self._connections.run(_admin.ensure_bucket(self._operations, name, settings))
 
     # ---- One key --------------------------------------------------------------------------
     # If a task is canceled during a write, the write's outcome is unknown. To be able to check it, set your
@@ -98,9 +131,9 @@ class AsyncClient(BaseClient):
         key: str | bytes,
         value: ValueLike,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
@@ -129,7 +162,7 @@ class AsyncClient(BaseClient):
         bucket: str,
         key: str | bytes,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> PutResult:
@@ -143,9 +176,9 @@ class AsyncClient(BaseClient):
         bucket: str,
         key: str | bytes,
         *,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
-        context: Context | None = None,
+        context: Context | str | None = None,
         write: WriteOptions | None = None,
     ) -> TouchResult:
         """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
@@ -162,7 +195,7 @@ class AsyncClient(BaseClient):
         change: AsyncChange,
         *,
         resolver: Resolver | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         read: ReadOptions | None = None,
@@ -177,7 +210,8 @@ class AsyncClient(BaseClient):
         Any number of clients can update a key concurrently. Each client retries until its `timeout`
         elapses. The timeout also limits each read and each write.
 
-        The expiration options work as in `put`. If the update merges siblings after its write, the merged
+        The expiration options work as in `put`, so pass `keep_expiry` to preserve the key's TTL.
+        If the update merges siblings after its write, the merged
         value keeps the latest expiration time among those siblings. The `read` options must not omit
         versions or data.
         """
@@ -243,8 +277,8 @@ class AsyncClient(BaseClient):
         bucket: str,
         name: str,
         *,
-        ttl: timedelta = timedelta(seconds=10),
-        wait: timedelta | None = None,
+        ttl: timedelta | float = timedelta(seconds=10),
+        wait: timedelta | float | None = None,
         holder: str | None = None,
     ) -> AsyncLock:
         """Waits for a lock and acquires it. A lock is a key in a linearizable bucket::
@@ -309,13 +343,15 @@ class AsyncClient(BaseClient):
 
     def batch_write(
         self, mutations: Iterable[Mutation], *, write: WriteOptions | None = None
-    ) -> AsyncIterator[BatchItem[PutResult]]:
+    ) -> AsyncBatchResults:
         """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        Nothing is sent until you iterate over the result. Results are yielded in no particular order,
-        after the RPC that returned them has finished.
+        The batch is sent immediately. Await it to get the results in the order of the mutations, which raises
+        `BatchError` if any write failed. To handle each item yourself, use ``async for`` instead.
         """
-        return self._connections.run_batch(_batch.batch_write(self._operations, list(mutations), write))
+        return AsyncBatchResults(
+            self._connections, _batch.batch_write(self._operations, list(mutations), write)
+        )
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> AsyncScan[bytes]:
         """Scans the keys of a bucket, a group or a range."""
@@ -352,93 +388,3 @@ class AsyncClient(BaseClient):
         never seen that key.
         """
         return AsyncSession(self, keys_max)
-
-
-class AsyncSession:
-    """A session that tracks the context of each key. Operations on the same key run one at a time."""
-
-    def __init__(self, client: AsyncClient, keys_max: int) -> None:
-        self._connections = client._connections
-        self._operations = SessionOperations(client._operations, keys_max)
-        self._locks = _KeyLocks()
-
-    async def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
-        """Reads a key. The result is never older than what this session has already seen."""
-        async with self._locks.take(session_key(bucket, key)):
-            return await self._connections.run(self._operations.get(bucket, key, read))
-
-    async def put(
-        self,
-        bucket: str,
-        key: str | bytes,
-        value: ValueLike,
-        *,
-        ttl: timedelta | None = None,
-        expire_time: datetime | None = None,
-        keep_expiry: bool = False,
-        write: WriteOptions | None = None,
-    ) -> PutResult:
-        """Stores a value, replacing the versions that this session has seen.
-
-        The write is blind if the session hasn't seen the key.
-        """
-        async with self._locks.take(session_key(bucket, key)):
-            steps = self._operations.put(
-                bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
-            )
-            return await self._connections.run(steps)
-
-    async def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
-        """Deletes the versions of a key that this session has seen.
-
-        The delete is blind if the session hasn't seen the key.
-        """
-        async with self._locks.take(session_key(bucket, key)):
-            return await self._connections.run(self._operations.delete(bucket, key, write=write))
-
-    async def update(
-        self,
-        bucket: str,
-        key: str | bytes,
-        change: AsyncChange,
-        *,
-        resolver: Resolver | None = None,
-        ttl: timedelta | None = None,
-        expire_time: datetime | None = None,
-        keep_expiry: bool = False,
-        read: ReadOptions | None = None,
-        write: WriteOptions | None = None,
-    ) -> UpdateResult:
-        """Like `AsyncClient.update`, but the read is never older than what this session has seen."""
-        async with self._locks.take(session_key(bucket, key)):
-            steps = self._operations.update(
-                bucket,
-                key,
-                change,
-                resolver=resolver,
-                ttl=ttl,
-                expire_time=expire_time,
-                keep_expiry=keep_expiry,
-                read=read,
-                write=write,
-            )
-            return await self._connections.run(steps)
-
-
-class _KeyLocks:
-    """A lock for each key that is in use."""
-
-    def __init__(self) -> None:
-        self._locks: dict[SessionKey, tuple[asyncio.Lock, int]] = {}
-
-    @asynccontextmanager
-    async def take(self, key: SessionKey) -> AsyncIterator[None]:
-        lock, users = self._locks.get(key) or (asyncio.Lock(), 0)
-        self._locks[key] = (lock, users + 1)
-        try:
-            async with lock:
-                yield
-        finally:
-            lock, users = self._locks.pop(key)
-            if users > 1:
-                self._locks[key] = (lock, users - 1)

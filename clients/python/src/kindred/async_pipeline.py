@@ -14,6 +14,7 @@ from grpc import aio
 
 from kindred import _pipeline
 from kindred._asyncio import Connections
+from kindred._checks import check
 from kindred._failure import Failure, from_rpc_error, no_token
 from kindred._operations import Operations
 from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
@@ -43,6 +44,7 @@ class AsyncPipeline:
     """
 
     def __init__(self, connections: Connections, operations: Operations, in_flight: int = IN_FLIGHT) -> None:
+        check("in_flight", in_flight)
         if in_flight < 1:
             raise InvalidRequestError(f"in_flight must be at least 1, got {in_flight}")
         self._connections = connections
@@ -63,7 +65,7 @@ class AsyncPipeline:
     ) -> asyncio.Future[GetResult]:
         """Submits a read. See `AsyncClient.get`."""
         request = self._requests.get(bucket, key, read)
-        return await self._submit(kv_pb2.Operation(get=request), request, _pipeline.get_result)
+        return await self._submit(kv_pb2.Operation(get=request), request, _pipeline.get_result, read is None)
 
     async def put(
         self,
@@ -71,43 +73,47 @@ class AsyncPipeline:
         key: str | bytes,
         value: ValueLike,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> asyncio.Future[PutResult]:
         """Submits a put. See `AsyncClient.put`."""
         request = self._requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
-        return await self._submit(kv_pb2.Operation(put=request), request, _pipeline.put_result)
+        return await self._submit(kv_pb2.Operation(put=request), request, _pipeline.put_result, write is None)
 
     async def delete(
         self,
         bucket: str,
         key: str | bytes,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> asyncio.Future[PutResult]:
         """Submits a delete. See `AsyncClient.delete`."""
         request = self._requests.delete(bucket, key, context, blind, write)
-        return await self._submit(kv_pb2.Operation(delete=request), request, _pipeline.delete_result)
+        return await self._submit(
+            kv_pb2.Operation(delete=request), request, _pipeline.delete_result, write is None
+        )
 
     async def touch(
         self,
         bucket: str,
         key: str | bytes,
         *,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
-        context: Context | None = None,
+        context: Context | str | None = None,
         write: WriteOptions | None = None,
     ) -> asyncio.Future[TouchResult]:
         """Submits a touch. See `AsyncClient.touch`."""
         request = self._requests.touch(bucket, key, ttl, expire_time, context, write)
-        return await self._submit(kv_pb2.Operation(touch=request), request, _pipeline.touch_result)
+        return await self._submit(
+            kv_pb2.Operation(touch=request), request, _pipeline.touch_result, write is None
+        )
 
     async def close(self) -> None:
         """Stops accepting operations and waits for the pending ones to complete."""
@@ -133,13 +139,14 @@ class AsyncPipeline:
         message: kv_pb2.Operation,
         request: Any,
         result_of: Callable[[kv_pb2.OperationResult], Any],
+        inherited: bool,
     ) -> asyncio.Future[Any]:
         await self._room.acquire()
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         try:
             if self._closed:
                 raise ClientClosedError("pipeline")
-            stream, new = self._core.submit(message, request, result_of, future)
+            stream, new = self._core.submit(message, request, result_of, future, inherited)
         except BaseException:
             self._room.release()
             raise
@@ -180,15 +187,16 @@ class AsyncPipeline:
         failure: Failure | None = None
         stream.is_outdated = lambda: self._connections.metadata != metadata
         try:
-            call = self._connections.methods(stream.endpoint)["Pipeline"](metadata=metadata)
-            stream.cancel = call.cancel
-            if self._ended:
-                call.cancel()
-            writing = self._start(self._write(stream, call, work))
-            while (response := await call.read()) is not aio.EOF:
-                self._resolve(self._core.on_response(stream, response))
-                if not stream.open:
-                    work.set()
+            async with self._connections.stream(stream.endpoint) as methods:
+                call = methods["Pipeline"](metadata=metadata)
+                stream.cancel = call.cancel
+                if self._ended:
+                    call.cancel()
+                writing = self._start(self._write(stream, call, work))
+                while (response := await call.read()) is not aio.EOF:
+                    self._resolve(self._core.on_response(stream, response))
+                    if not stream.open:
+                        work.set()
         except grpc.RpcError as error:
             failure = from_rpc_error(error)
         except (ClientClosedError, aio.UsageError, asyncio.CancelledError) as error:

@@ -3,32 +3,30 @@
 from __future__ import annotations
 
 import copy
-import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, nullcontext
 from datetime import datetime, timedelta
 from types import TracebackType
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Any, cast, overload
 
-import grpc
-
-from kindred import _batch, _lock, _update
+from kindred import _admin, _batch, _lock, _update
 from kindred._base import BaseClient
 from kindred._batch import BatchItem, Mutation
 from kindred._blocking import Cancellation, Connections
+from kindred._channels import Transport
 from kindred._data_types import Field
 from kindred._endpoints import Endpoints
 from kindred._pipeline import IN_FLIGHT
-from kindred._session import SESSION_KEYS_MAX, SessionKey, SessionOperations, session_key
-from kindred._settings import Token
-from kindred._steps import Steps, T
+from kindred._session import SESSION_KEYS_MAX
+from kindred._typed import Codec, TypedOperations, V, ValueResolver
 from kindred._update import Change
+from kindred.batch_results import BatchResults
+from kindred.bucket import Bucket
 from kindred.conditions import CompareResult
 from kindred.data_types import Counter, Extremum, Flag, Register, SharedSet
-from kindred.errors import KindredError, Outcome
 from kindred.lock import Lock
 from kindred.options import (
     Blind,
+    BucketSettings,
     CompareAndDeleteOptions,
     CompareAndSetOptions,
     CountOptions,
@@ -36,13 +34,13 @@ from kindred.options import (
     PutIfAbsentOptions,
     ReadOptions,
     ScanOptions,
-    Tls,
     WatchOptions,
     WriteOptions,
 )
 from kindred.pipeline import Pipeline
 from kindred.resolvers import Resolver
 from kindred.scan import COUNT, KEYS, STATES, Scan, scan_request
+from kindred.session import Session as Session
 from kindred.values import (
     Context,
     GetResult,
@@ -65,8 +63,8 @@ class Client(BaseClient):
     _connections: Connections
     _cancellation: Cancellation | None = None
 
-    def _connect(self, endpoints: Endpoints, tls: Tls | None, token: Token | None) -> None:
-        self._connections = Connections(endpoints, tls, token)
+    def _connect(self, endpoints: Endpoints, transport: Transport) -> None:
+        self._connections = Connections(endpoints, transport)
 
     def with_cancellation(self, cancellation: Cancellation) -> Self:
         """Returns a client that shares this client's connections and can be canceled by `cancellation`."""
@@ -86,6 +84,52 @@ class Client(BaseClient):
     ) -> None:
         self.close()
 
+    # ---- Buckets --------------------------------------------------------------------------
+
+    @overload
+    def bucket(self, name: str) -> Bucket[Any]: ...
+
+    @overload
+    def bucket(
+        self,
+        name: str,
+        value_type: type[V] | None = None,
+        *,
+        resolver: ValueResolver[V] | None = None,
+        codec: Codec[V] | None = None,
+    ) -> Bucket[V]: ...
+
+    def bucket(
+        self,
+        name: str,
+        value_type: type[V] | None = None,
+        *,
+        resolver: ValueResolver[V] | None = None,
+        codec: Codec[V] | None = None,
+    ) -> Bucket[V]:
+        """Returns a typed view of a bucket, without contacting the server::
+
+            users = client.bucket("users", User)
+
+        Values are stored as JSON unless you pass a `codec`. `value_type` informs your type checker, and
+        stored values aren't validated against it. `resolver` merges siblings, and defaults to the client's
+        resolver for the bucket.
+        """
+        typed = TypedOperations(self._operations, name, value_type, resolver, codec)
+        return Bucket(typed, self._connections, self._cancellation)
+
+    def ensure_bucket(self, name: str, **settings: Unpack[BucketSettings]) -> bool:
+        """Creates a bucket unless it exists. Returns True if this call is known to have created it.
+
+        Any number of clients can call this method concurrently, in which case more than one may get True.
+        When it returns, every reachable endpoint has the bucket. If the bucket exists with a different value
+        for one of `settings`, it raises a `KindredError` with the code FAILED_PRECONDITION. It waits up to 30
+        seconds for the cluster to agree.
+        """
+        return self._connections.run(
+            _admin.ensure_bucket(self._operations, name, settings), self._cancellation
+        )
+
     # ---- One key --------------------------------------------------------------------------
 
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
@@ -98,9 +142,9 @@ class Client(BaseClient):
         key: str | bytes,
         value: ValueLike,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
@@ -129,7 +173,7 @@ class Client(BaseClient):
         bucket: str,
         key: str | bytes,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> PutResult:
@@ -142,9 +186,9 @@ class Client(BaseClient):
         bucket: str,
         key: str | bytes,
         *,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
-        context: Context | None = None,
+        context: Context | str | None = None,
         write: WriteOptions | None = None,
     ) -> TouchResult:
         """Changes only a key's expiration time. Without `ttl` or `expire_time`, the key never expires."""
@@ -160,7 +204,7 @@ class Client(BaseClient):
         change: Change,
         *,
         resolver: Resolver | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         read: ReadOptions | None = None,
@@ -175,7 +219,8 @@ class Client(BaseClient):
         Any number of clients can update a key concurrently. Each client retries until its `timeout`
         elapses. The timeout also limits each read and each write.
 
-        The expiration options work as in `put`. If the update merges siblings after its write, the merged
+        The expiration options work as in `put`, so pass `keep_expiry` to preserve the key's TTL.
+        If the update merges siblings after its write, the merged
         value keeps the latest expiration time among those siblings. The `read` options must not omit
         versions or data.
         """
@@ -241,8 +286,8 @@ class Client(BaseClient):
         bucket: str,
         name: str,
         *,
-        ttl: timedelta = timedelta(seconds=10),
-        wait: timedelta | None = None,
+        ttl: timedelta | float = timedelta(seconds=10),
+        wait: timedelta | float | None = None,
         holder: str | None = None,
     ) -> Lock:
         """Waits for a lock and acquires it. A lock is a key in a linearizable bucket::
@@ -320,14 +365,15 @@ class Client(BaseClient):
 
     def batch_write(
         self, mutations: Iterable[Mutation], *, write: WriteOptions | None = None
-    ) -> Iterator[BatchItem[PutResult]]:
+    ) -> BatchResults:
         """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        Nothing is sent until you iterate over the result. Results are yielded in no particular order,
-        after the RPC that returned them has finished.
+        This method returns when the batch has finished, and raises only if it failed as a whole. Call
+        ``results()`` on the result to raise `BatchError` if any write failed, or iterate over it to handle
+        each item yourself.
         """
         batch = _batch.batch_write(self._operations, list(mutations), write)
-        return self._connections.run_batch(batch, self._cancellation)
+        return BatchResults(self._connections.run_batch(batch, self._cancellation))
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[bytes]:
         """Scans the keys of a bucket, a group or a range."""
@@ -364,132 +410,3 @@ class Client(BaseClient):
         never seen that key.
         """
         return Session(self, keys_max)
-
-
-class Session:
-    """A session that tracks the context of each key. Operations on the same key run one at a time.
-
-    An operation that can't start within the client's `timeout` fails without being sent.
-    """
-
-    def __init__(self, client: Client, keys_max: int) -> None:
-        self._client = client
-        self._operations = SessionOperations(client._operations, keys_max)
-        self._queues = _KeyQueues()
-
-    def with_cancellation(self, cancellation: Cancellation) -> Self:
-        """Returns a view of this session that can be canceled by `cancellation`."""
-        other = copy.copy(self)
-        other._client = self._client.with_cancellation(cancellation)
-        return other
-
-    def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> GetResult:
-        """Reads a key. The result is never older than what this session has already seen."""
-        return self._run_queued(bucket, key, self._operations.get(bucket, key, read), Outcome.NONE)
-
-    def put(
-        self,
-        bucket: str,
-        key: str | bytes,
-        value: ValueLike,
-        *,
-        ttl: timedelta | None = None,
-        expire_time: datetime | None = None,
-        keep_expiry: bool = False,
-        write: WriteOptions | None = None,
-    ) -> PutResult:
-        """Stores a value, replacing the versions that this session has seen.
-
-        The write is blind if the session hasn't seen the key.
-        """
-        steps = self._operations.put(
-            bucket, key, value, ttl=ttl, expire_time=expire_time, keep_expiry=keep_expiry, write=write
-        )
-        return self._run_queued(bucket, key, steps)
-
-    def delete(self, bucket: str, key: str | bytes, *, write: WriteOptions | None = None) -> PutResult:
-        """Deletes the versions of a key that this session has seen.
-
-        The delete is blind if the session hasn't seen the key.
-        """
-        return self._run_queued(bucket, key, self._operations.delete(bucket, key, write=write))
-
-    def update(
-        self,
-        bucket: str,
-        key: str | bytes,
-        change: Change,
-        *,
-        resolver: Resolver | None = None,
-        ttl: timedelta | None = None,
-        expire_time: datetime | None = None,
-        keep_expiry: bool = False,
-        read: ReadOptions | None = None,
-        write: WriteOptions | None = None,
-    ) -> UpdateResult:
-        """Like `Client.update`, but the read is never older than what this session has seen."""
-        steps = self._operations.update(
-            bucket,
-            key,
-            change,
-            resolver=resolver,
-            ttl=ttl,
-            expire_time=expire_time,
-            keep_expiry=keep_expiry,
-            read=read,
-            write=write,
-        )
-        return self._run_queued(bucket, key, steps)
-
-    def _run_queued(
-        self, bucket: str, key: str | bytes, steps: Steps[T], unsent: Outcome = Outcome.NOT_APPLIED
-    ) -> T:
-        """Runs `steps` after earlier operations on the key have finished.
-
-        `steps` is a generator, so it doesn't look up the session's context for the key until it runs.
-        """
-        client = self._client
-        with self._queues.take(session_key(bucket, key)) as ticket:
-            with client._cancellation._covers(ticket) if client._cancellation else nullcontext():
-                if not ticket.wait(client._operations.settings.timeout):
-                    raise KindredError(
-                        "timed out waiting for the session's earlier operations on this key",
-                        code=grpc.StatusCode.DEADLINE_EXCEEDED,
-                        outcome=unsent,
-                    )
-            # A canceled operation can get here before it reaches the front of the queue. That is safe,
-            # because it sends no request.
-            return client._connections.run(steps, client._cancellation)
-
-
-class _Ticket(threading.Event):
-    """A position in a key's queue. The event is set when the ticket reaches the front or is canceled."""
-
-    def cancel(self) -> None:
-        self.set()
-
-
-class _KeyQueues:
-    """A FIFO queue for each key that is in use. Only the operation at the front can run."""
-
-    def __init__(self) -> None:
-        self._guard = threading.Lock()
-        self._queues: dict[SessionKey, list[_Ticket]] = {}
-
-    @contextmanager
-    def take(self, key: SessionKey) -> Iterator[_Ticket]:
-        """Joins a key's queue and yields a ticket to wait on. Leaves the queue on exit."""
-        ticket = _Ticket()
-        with self._guard:
-            queue = self._queues.setdefault(key, [])
-            queue.append(ticket)
-            queue[0].set()
-        try:
-            yield ticket
-        finally:
-            with self._guard:
-                queue.remove(ticket)
-                if queue:
-                    queue[0].set()
-                else:
-                    del self._queues[key]

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import TYPE_CHECKING, Any
 
 import grpc
 
-from kindred.values import Context, Version
+if TYPE_CHECKING:
+    from kindred.values import Context, PutResult, Version
 
 
 class Reason(enum.Enum):
@@ -93,7 +96,18 @@ class ErrorDetail:
     """The path of the rejected field."""
 
 
-class KindredError(Exception):
+class _PicklableError(Exception):
+    """An exception that survives pickling, whatever arguments its constructor takes."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _unpickled, (type(self), self.args), self.__dict__
+
+
+def _unpickled(kind: type[Exception], args: tuple[Any, ...]) -> Exception:
+    return kind.__new__(kind, *args)
+
+
+class KindredError(_PicklableError):
     """A request failed. The client has already retried it if that was safe and time allowed."""
 
     def __init__(
@@ -152,6 +166,57 @@ class InvalidRequestError(KindredError, ValueError):
         )
 
 
+class InvalidTypeError(InvalidRequestError, TypeError):
+    """An argument has the wrong type, or an option doesn't exist."""
+
+
+class ForkError(KindredError):
+    """The client can't be used in this child process, because the parent was connected when it forked."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            "the parent process had open gRPC connections when it forked, and they don't survive a fork. "
+            "Close any client that you use before the fork, or start processes with the spawn method",
+            code=grpc.StatusCode.FAILED_PRECONDITION,
+            outcome=Outcome.NOT_APPLIED,
+        )
+
+
+class DecodeError(KindredError):
+    """The codec of a typed bucket can't decode a stored value."""
+
+    def __init__(self, bucket: str, key: str, problem: str) -> None:
+        super().__init__(
+            f'cannot decode key {key!r} in bucket "{bucket}": {problem}',
+            code=grpc.StatusCode.FAILED_PRECONDITION,
+        )
+        self.bucket = bucket
+        self.key = key
+
+
+class BatchError(KindredError):
+    """Some writes of a batch failed. The `code` and `detail` are those of the first failure.
+
+    The `outcome` is NOT_APPLIED only if that is true of every write. `results` has each write's own outcome.
+    """
+
+    def __init__(self, results: Sequence[PutResult | KindredError]) -> None:
+        failed = {index: result for index, result in enumerate(results) if isinstance(result, KindredError)}
+        index, first = next(iter(failed.items()))
+        not_applied = sum(error.outcome is Outcome.NOT_APPLIED for error in failed.values())
+        super().__init__(
+            f"{len(failed)} of {len(results)} writes failed, starting with item {index}: {first.message}",
+            code=first.code,
+            outcome=Outcome.NOT_APPLIED if not_applied == len(results) else Outcome.UNKNOWN,
+            detail=first.detail,
+            safe_to_retry=all(error.safe_to_retry for error in failed.values()),
+            attempts=first.attempts,
+            endpoint=first.endpoint,
+        )
+        self.results = list(results)
+        """The result or the error of each write, in the order of the mutations."""
+
+
 class ClientClosedError(KindredError):
     """The client or pipeline is closed."""
 
@@ -176,7 +241,7 @@ class ClientClosedError(KindredError):
 
 
 class ConflictError(KindredError):
-    """`update` couldn't resolve siblings, or kept losing races to other clients until it timed out."""
+    """Siblings couldn't be resolved, or `update` kept losing races to other clients until it timed out."""
 
     def __init__(
         self, message: str, *, versions: tuple[Version, ...], context: Context, applied: bool = False

@@ -69,13 +69,24 @@ class Handoff(enum.Enum):
     SLOPPY = 2
 
 
+class ConflictPolicy(enum.Enum):
+    """How a bucket handles concurrent writes to a key."""
+
+    SIBLINGS = 1
+    """Keeps all concurrent versions until a client resolves them."""
+    LAST_WRITE_WINS = 2
+    """Keeps the version with the latest timestamp and discards the others."""
+    LINEARIZABLE = 4
+    """Applies all writes in a single order, and supports conditional writes and locks."""
+
+
 @dataclass(frozen=True, slots=True)
 class ReadOptions:
     """Options for a read."""
 
     consistency: Consistency | int | None = None
     """A consistency level or a number of replicas. Defaults to the bucket's setting."""
-    min_context: Context | None = None
+    min_context: Context | str | None = None
     """The oldest acceptable state. The read fails with CONTEXT_NOT_REACHED if it finds only older data."""
     on_conflict: OnConflict | None = None
     omit_data: bool = False
@@ -104,7 +115,7 @@ class DataTypeOptions(TypedDict, total=False):
 
     A path has up to 8 names of 1 to 255 bytes each.
     """
-    ttl: timedelta | None
+    ttl: timedelta | float | None
     """The TTL that the value gets when it is first created. Defaults to the bucket's setting."""
     read: ReadOptions | None
     write: WriteOptions | None
@@ -158,7 +169,7 @@ class WatchOptions(RangeOptions, total=False):
 class PutIfAbsentOptions(TypedDict, total=False):
     """Options for `put_if_absent`. The expiration options work as in `put`."""
 
-    ttl: timedelta | None
+    ttl: timedelta | float | None
     expire_time: datetime | None
     keep_expiry: bool
     return_current: bool
@@ -190,9 +201,26 @@ class CompareAndDeleteOptions(TypedDict, total=False):
 class CompareAndSetOptions(CompareAndDeleteOptions, total=False):
     """Options for `compare_and_set`: one condition, plus expiration options that work as in `put`."""
 
-    ttl: timedelta | None
+    ttl: timedelta | float | None
     expire_time: datetime | None
     keep_expiry: bool
+
+
+class BucketSettings(TypedDict, total=False):
+    """The settings for `ensure_bucket`. See `kindred.v1.bucket_pb2.Bucket` for their defaults."""
+
+    conflict_policy: ConflictPolicy
+    default_ttl: timedelta | float | None
+    """The TTL of values that are written without one, as a timedelta or a number of seconds."""
+    replication: int
+    default_read: Consistency
+    default_write: Consistency
+    default_handoff: Handoff
+    default_durability: Durability
+    default_blind_write: Blind
+    warn_siblings: int
+    max_siblings: int
+    max_value_bytes: int
 
 
 @dataclass(frozen=True, slots=True)

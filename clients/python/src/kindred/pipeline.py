@@ -15,6 +15,8 @@ import grpc
 
 from kindred import _pipeline
 from kindred._blocking import Connections
+from kindred._channels import log
+from kindred._checks import check
 from kindred._failure import Failure, from_rpc_error, no_token
 from kindred._operations import Operations
 from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
@@ -33,10 +35,12 @@ class Pipeline:
 
     Each method blocks until fewer than `in_flight` operations are pending, and then returns a future.
     Operations are unordered, even on the same key. If a get must see a put, wait for the put to complete
-    before you send the get. The futures can't be canceled.
+    before you send the get. The futures can't be canceled. A failure that you never read from its future is
+    logged to the ``kindred`` logger.
     """
 
     def __init__(self, connections: Connections, operations: Operations, in_flight: int = IN_FLIGHT) -> None:
+        check("in_flight", in_flight)
         if in_flight < 1:
             raise InvalidRequestError(f"in_flight must be at least 1, got {in_flight}")
         self._connections = connections
@@ -57,7 +61,7 @@ class Pipeline:
     def get(self, bucket: str, key: str | bytes, *, read: ReadOptions | None = None) -> Future[GetResult]:
         """Submits a read. See `Client.get`."""
         request = self._requests.get(bucket, key, read)
-        return self._submit(kv_pb2.Operation(get=request), request, _pipeline.get_result)
+        return self._submit(kv_pb2.Operation(get=request), request, _pipeline.get_result, read is None)
 
     def put(
         self,
@@ -65,43 +69,43 @@ class Pipeline:
         key: str | bytes,
         value: ValueLike,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
         keep_expiry: bool = False,
         write: WriteOptions | None = None,
     ) -> Future[PutResult]:
         """Submits a put. See `Client.put`."""
         request = self._requests.put(bucket, key, value, context, blind, ttl, expire_time, keep_expiry, write)
-        return self._submit(kv_pb2.Operation(put=request), request, _pipeline.put_result)
+        return self._submit(kv_pb2.Operation(put=request), request, _pipeline.put_result, write is None)
 
     def delete(
         self,
         bucket: str,
         key: str | bytes,
         *,
-        context: Context | None = None,
+        context: Context | str | None = None,
         blind: Blind | None = None,
         write: WriteOptions | None = None,
     ) -> Future[PutResult]:
         """Submits a delete. See `Client.delete`."""
         request = self._requests.delete(bucket, key, context, blind, write)
-        return self._submit(kv_pb2.Operation(delete=request), request, _pipeline.delete_result)
+        return self._submit(kv_pb2.Operation(delete=request), request, _pipeline.delete_result, write is None)
 
     def touch(
         self,
         bucket: str,
         key: str | bytes,
         *,
-        ttl: timedelta | None = None,
+        ttl: timedelta | float | None = None,
         expire_time: datetime | None = None,
-        context: Context | None = None,
+        context: Context | str | None = None,
         write: WriteOptions | None = None,
     ) -> Future[TouchResult]:
         """Submits a touch. See `Client.touch`."""
         request = self._requests.touch(bucket, key, ttl, expire_time, context, write)
-        return self._submit(kv_pb2.Operation(touch=request), request, _pipeline.touch_result)
+        return self._submit(kv_pb2.Operation(touch=request), request, _pipeline.touch_result, write is None)
 
     def close(self) -> None:
         """Stops accepting operations and waits for the pending ones to complete."""
@@ -129,8 +133,10 @@ class Pipeline:
         message: kv_pb2.Operation,
         request: Any,
         result_of: Callable[[kv_pb2.OperationResult], Any],
+        inherited: bool,
     ) -> Future[Any]:
-        future: Future[Any] = Future()
+        self._connections.check_process()
+        future: Future[Any] = _ReportingFuture()
         future.set_running_or_notify_cancel()
         core = self._core
         with self._lock:
@@ -138,7 +144,7 @@ class Pipeline:
                 self._room.wait()
             if self._closed:
                 raise ClientClosedError("pipeline")
-            stream, new = core.submit(message, request, result_of, future)
+            stream, new = core.submit(message, request, result_of, future, inherited)
             if new:
                 self._start(partial(self._serve, stream), f"stream {stream.endpoint}")
             elif len(stream.waiting) == 1:
@@ -184,21 +190,21 @@ class Pipeline:
         """Opens a stream and reads its responses. Returns its failure, or None if it ended cleanly."""
         stream.is_outdated = lambda: self._connections.metadata != metadata
         try:
-            method = self._connections.methods(stream.endpoint)["Pipeline"]
-            call = method(self._groups(stream), metadata=metadata)
-            with self._lock:
-                stream.cancel = call.cancel
-                if self._ended:
-                    call.cancel()
-            for response in call:
+            with self._connections.stream(stream.endpoint) as methods:
+                call = methods["Pipeline"](self._groups(stream), metadata=metadata)
                 with self._lock:
-                    completed = self._core.on_response(stream, response)
-                    self._room.notify_all()
-                    if not stream.open:
-                        self._work.notify_all()
-                    if self._core.delayed:
-                        self._ticks.notify()
-                _resolve(completed)
+                    stream.cancel = call.cancel
+                    if self._ended:
+                        call.cancel()
+                for response in call:
+                    with self._lock:
+                        completed = self._core.on_response(stream, response)
+                        self._room.notify_all()
+                        if not stream.open:
+                            self._work.notify_all()
+                        if self._core.delayed:
+                            self._ticks.notify()
+                    _resolve(completed)
         except grpc.RpcError as error:
             return from_rpc_error(error)
         except (ClientClosedError, ValueError) as error:
@@ -227,6 +233,29 @@ class Pipeline:
                 if completed:
                     self._room.notify_all()
             _resolve(completed)
+
+
+class _ReportingFuture(Future[Any]):
+    """A future that logs its exception if it was never retrieved, as asyncio's futures do."""
+
+    _unread: BaseException | None = None
+
+    def set_exception(self, exception: BaseException | None) -> None:
+        self._unread = exception
+        super().set_exception(exception)
+
+    def result(self, timeout: float | None = None) -> Any:
+        self.exception(timeout)
+        return super().result()
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        exception = super().exception(timeout)
+        self._unread = None
+        return exception
+
+    def __del__(self) -> None:
+        if self._unread is not None:
+            log.error("The result of a pipelined Kindred operation was never read: %s", self._unread)
 
 
 def _resolve(completed: list[Completion[Future[Any]]]) -> None:

@@ -4,18 +4,28 @@ A resolver receives all siblings, including deletions, and returns the value to 
 Its result must not depend on the order of the siblings or on which of them were merged earlier. In other
 words, it must be commutative, associative and idempotent. Use `kindred.testing.check_resolver` to test
 this.
+
+The resolver of a typed bucket receives the decoded values instead. `latest` is such a resolver.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
+from typing import TypeAlias, TypeVar
 
 from kindred.values import Value, ValueLike, Version
 
 Resolver: TypeAlias = Callable[[Sequence[Version]], ValueLike | None]
 """A function that merges siblings into one value, or returns None for no value."""
+
+
+_V = TypeVar("_V")
+
+
+def latest(values: Sequence[_V]) -> _V:
+    """A resolver for typed buckets that keeps the most recently written value and discards the rest."""
+    return values[-1]
 
 
 def last_writer(versions: Sequence[Version]) -> Value | None:

@@ -6,10 +6,12 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from kindred import _asyncio, _blocking, _wire
+from kindred._checks import check_options
+from kindred._failure import Failure
 from kindred._operations import Operations
 from kindred._streams import R, ResumedStream, key_range, token_bytes
 from kindred.errors import InvalidRequestError
-from kindred.options import ReadOptions, ScanOptions
+from kindred.options import CountOptions, ReadOptions, ScanOptions
 from kindred.v1 import kv_pb2
 
 KEYS = kv_pb2.ScanRequest.CONTENT_KEYS
@@ -28,19 +30,26 @@ class ScanProgress(NamedTuple):
     """The total size of the keys found, in bytes. It includes their values if the scan yields values."""
 
 
+class PreparedScan(NamedTuple):
+    request: kv_pb2.ScanRequest
+    inherited: bool
+    """True if the request's consistency level is the client's default."""
+
+
 def scan_request(
     operations: Operations,
     content: kv_pb2.ScanRequest.Content.ValueType,
     bucket: str,
     options: ScanOptions,
-) -> kv_pb2.ScanRequest:
+) -> PreparedScan:
+    check_options(options, CountOptions if content == COUNT else ScanOptions)
     limit, read = options.get("limit"), options.get("read")
     if limit is not None and limit < 1:
         raise InvalidRequestError(f"limit must be at least 1, got {limit}")
     if read is None and operations.settings.read is not None:
         # Inherit only the consistency level. The other default read options apply only to single-key reads.
         read = ReadOptions(operations.settings.read.consistency)
-    return kv_pb2.ScanRequest(
+    request = kv_pb2.ScanRequest(
         range=key_range(bucket, options),
         content=content,
         options=_wire.read_options(read) if read else None,
@@ -48,6 +57,7 @@ def scan_request(
         limit=limit or 0,
         reverse=options.get("reverse", False),
     )
+    return PreparedScan(request, options.get("read") is None)
 
 
 class BaseScan(ResumedStream[R]):
@@ -63,8 +73,9 @@ class BaseScan(ResumedStream[R]):
     _method = "Scan"
     _request: kv_pb2.ScanRequest
 
-    def __init__(self, operations: Operations, request: kv_pb2.ScanRequest) -> None:
-        super().__init__(operations, request)
+    def __init__(self, operations: Operations, request: PreparedScan) -> None:
+        super().__init__(operations, request.request)
+        self._inherited = request.inherited
         self.done = False
         """True if the scan has found all keys."""
         self.progress = ScanProgress(0.0, 0, 0)
@@ -73,6 +84,17 @@ class BaseScan(ResumedStream[R]):
         if self._request.content == STATES:
             return ((_wire.key_name(row.key), _wire.key_state(row.result)) for row in message.rows)
         return (_wire.key_name(row.key) for row in message.rows)
+
+    def _ended(self, failure: Failure | None) -> float:
+        request, linearizable = self._request, self._operations.linearizable
+        if (
+            self._inherited
+            and failure
+            and linearizable.corrects(request.range.bucket, request.options, failure)
+        ):
+            self._inherited = False
+            return 0.0
+        return super()._ended(failure)
 
     def _used(self, message: kv_pb2.ScanResponse) -> None:
         super()._used(message)
@@ -89,7 +111,7 @@ class Scan(BaseScan[R], Iterable[R]):
     def __init__(
         self,
         operations: Operations,
-        request: kv_pb2.ScanRequest,
+        request: PreparedScan,
         connections: _blocking.Connections,
         cancellation: _blocking.Cancellation | None,
     ) -> None:
@@ -110,7 +132,7 @@ class AsyncScan(BaseScan[R]):
     __doc__ = BaseScan.__doc__
 
     def __init__(
-        self, operations: Operations, request: kv_pb2.ScanRequest, connections: _asyncio.Connections
+        self, operations: Operations, request: PreparedScan, connections: _asyncio.Connections
     ) -> None:
         super().__init__(operations, request)
         self._connections = connections

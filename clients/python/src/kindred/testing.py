@@ -1,4 +1,6 @@
-"""Test helpers that check whether a resolver is commutative, associative and idempotent.
+"""Test helpers: `TestServer` runs an in-memory node, and `check_resolver` tests a resolver.
+
+A resolver must be commutative, associative and idempotent::
 
     from kindred.testing import check_resolver
 
@@ -18,11 +20,15 @@ from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, TypeAlias
 
 from kindred import _wire
+from kindred._test_server import TestServer
+from kindred.errors import _PicklableError
 from kindred.resolvers import Resolver
 from kindred.values import Dot, Value, ValueLike, Version
 
 if TYPE_CHECKING:
     from hypothesis.strategies import SearchStrategy
+
+__all__ = ["ResolverLawError", "TestServer", "Values", "check_resolver"]
 
 Values: TypeAlias = Sequence[ValueLike]
 """Sample values that writers might store."""
@@ -31,7 +37,7 @@ _BEGIN = datetime(2026, 1, 1, tzinfo=timezone.utc)
 _SIBLINGS_MAX = 4
 
 
-class ResolverLawError(AssertionError):
+class ResolverLawError(_PicklableError, AssertionError):
     """A counterexample that shows that a resolver violates a law."""
 
     def __init__(

@@ -13,12 +13,16 @@ A read returns one of three types, which you can distinguish with ``match``::
 
 from __future__ import annotations
 
+import base64
 import enum
+import json
+import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
+from kindred.errors import InvalidRequestError, InvalidTypeError
 from kindred.options import Consistency
 from kindred.v1 import types_pb2
 
@@ -33,6 +37,25 @@ class Value:
     content_type: str = ""
     metadata: Mapping[str, str] = field(default_factory=dict, hash=False)
 
+    @classmethod
+    def from_json(cls, document: object) -> Value:
+        """Encodes an object as JSON, with the content type ``application/json``."""
+        return cls(json_bytes(document), "application/json")
+
+    @property
+    def text(self) -> str:
+        """The data, decoded as UTF-8."""
+        return self.data.decode()
+
+    def json(self) -> Any:
+        """Parses the data as JSON."""
+        return json.loads(self.data)
+
+
+def json_bytes(document: object) -> bytes:
+    """Encodes compact JSON. NaN and infinity are rejected, because other languages can't parse them."""
+    return json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode()
+
 
 ValueLike: TypeAlias = Value | bytes | str
 """Any type that is accepted as a value. A string is stored as UTF-8."""
@@ -46,10 +69,27 @@ class Context:
     those versions, or set it as `ReadOptions.min_context` to avoid reading an older state.
 
     A context is valid only for its key and cluster, but any client can use it at any time. To put it in a
-    message or a form, serialize it with ``bytes(context)`` and restore it with ``Context(token)``.
+    message or a form, use ``str(context)``. Every method that takes a context also accepts that text.
     """
 
     token: bytes
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.token, bytes):
+            raise InvalidTypeError(
+                f"a token must be bytes, got {type(self.token).__name__}; for text, use Context.parse"
+            )
+
+    @classmethod
+    def parse(cls, text: str) -> Context:
+        """Restores a context from ``str(context)``. All Kindred clients use the same text form."""
+        digits = text.rstrip("=")
+        if not re.fullmatch("[A-Za-z0-9_-]+", digits) or len(digits) % 4 == 1:
+            raise InvalidRequestError(f"invalid context {text[:40]!r}: pass the text from str(context)")
+        return cls(base64.urlsafe_b64decode(digits + "=" * (-len(digits) % 4)))
+
+    def __str__(self) -> str:
+        return base64.urlsafe_b64encode(self.token).decode().rstrip("=")
 
     def __bytes__(self) -> bytes:
         return self.token
@@ -208,7 +248,8 @@ class Conflict(NamedTuple):
 class Absent(NamedTuple):
     """The result of reading a key that was never written, was deleted or has expired.
 
-    Pass the context to the next put, so that it supersedes the deletion.
+    Pass the context to the next put, so that it supersedes the deletion. Like every read result, it is
+    truthy, so test for it with ``match`` or `isinstance`. `Bucket.get` returns None instead.
     """
 
     context: Context

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import TypeAlias
 
 from kindred import _asyncio, _blocking, _wire
+from kindred._checks import check_options
 from kindred._operations import Operations
 from kindred._streams import ResumedStream, key_range, token_bytes
 from kindred.errors import InvalidRequestError
@@ -52,6 +53,7 @@ WatchEvent: TypeAlias = Changed | Gap | Synced
 
 
 def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
+    check_options(options, WatchOptions)
     key = options.get("key")
     if key is not None and any(options.get(bound) for bound in ("prefix", "start", "end")):
         raise InvalidRequestError("specify a key or a range, not both")
@@ -77,6 +79,9 @@ class BaseWatch(ResumedStream[WatchEvent]):
         The watch has delivered every write that any replica accepted between the start of the watch and
         this time. The time is typically 10 to 20 seconds in the past.
         """
+
+    def _pick(self, load: Callable[[str], int]) -> int:
+        return self._operations.endpoints.pick_least_loaded(load, self._tried)
 
     def _items_of(self, message: watch_pb2.WatchResponse) -> Iterable[WatchEvent]:
         if message.gap:

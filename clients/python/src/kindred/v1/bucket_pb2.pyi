@@ -32,11 +32,11 @@ class _ConflictPolicyEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Confli
     CONFLICT_POLICY_SIBLINGS: _ConflictPolicy.ValueType  # 1
     """Keeps all concurrent versions as siblings until a client resolves them."""
     CONFLICT_POLICY_LAST_WRITE_WINS: _ConflictPolicy.ValueType  # 2
-    """Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+    """Keeps only the version with the latest `Version.written_at` and discards the other concurrent writes. All nodes
     break ties in the same way.
     """
     CONFLICT_POLICY_LINEARIZABLE: _ConflictPolicy.ValueType  # 4
-    """Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+    """Prevents conflicts: every operation on a key takes effect at a single instant, and writes can be conditional.
     Operations require a majority of the key's replicas.
     """
 
@@ -48,11 +48,11 @@ CONFLICT_POLICY_UNSPECIFIED: ConflictPolicy.ValueType  # 0
 CONFLICT_POLICY_SIBLINGS: ConflictPolicy.ValueType  # 1
 """Keeps all concurrent versions as siblings until a client resolves them."""
 CONFLICT_POLICY_LAST_WRITE_WINS: ConflictPolicy.ValueType  # 2
-"""Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+"""Keeps only the version with the latest `Version.written_at` and discards the other concurrent writes. All nodes
 break ties in the same way.
 """
 CONFLICT_POLICY_LINEARIZABLE: ConflictPolicy.ValueType  # 4
-"""Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+"""Prevents conflicts: every operation on a key takes effect at a single instant, and writes can be conditional.
 Operations require a majority of the key's replicas.
 """
 Global___ConflictPolicy: _TypeAlias = ConflictPolicy  # noqa: Y015
@@ -78,26 +78,28 @@ class Bucket(_message.Message):
     name: _builtins.str
     """The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`."""
     replication: _builtins.int
-    """The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer."""
+    """The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+    fewer than 3.
+    """
     default_read: _types_pb2.ConsistencyLevel.ValueType
     """The consistency level of reads that don't specify one. Default: `QUORUM`."""
     default_write: _types_pb2.ConsistencyLevel.ValueType
     """The consistency level of writes that don't specify one. Default: `QUORUM`."""
     default_handoff: _types_pb2.Handoff.ValueType
-    """Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+    """Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
     `HANDOFF_STRICT`.
     """
     default_durability: _types_pb2.Durability.ValueType
-    """The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`."""
+    """The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`."""
     conflict_policy: Global___ConflictPolicy.ValueType
     """How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`."""
     default_blind_write: _types_pb2.BlindWrite.ValueType
     """How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`."""
     warn_siblings: _builtins.int
-    """The number of siblings of one key at which the node starts to warn. Default: 25."""
+    """The sibling count at which the node starts logging warnings about a key. Default: 25."""
     max_siblings: _builtins.int
-    """The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-    limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+    """The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+    The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
     """
     max_value_bytes: _builtins.int
     """The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting."""
@@ -137,7 +139,7 @@ class GetBucketRequest(_message.Message):
 
     NAME_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """The name of the bucket. Default: the bucket `default`."""
+    """The name of the bucket. Default: the `default` bucket."""
     def __init__(
         self,
         *,

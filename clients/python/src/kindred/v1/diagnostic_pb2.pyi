@@ -51,7 +51,7 @@ Global___InspectKeyRequest: _TypeAlias = InspectKeyRequest  # noqa: Y015
 
 @_typing.final
 class InspectKeyResponse(_message.Message):
-    """What the replicas of one key store."""
+    """The data that the replicas store for one key."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -66,7 +66,9 @@ class InspectKeyResponse(_message.Message):
 
     @_builtins.property
     def merged(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Version]:
-        """The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions."""
+        """The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+        and expired versions.
+        """
 
     def __init__(
         self,
@@ -191,11 +193,15 @@ class GetNodeStatusResponse(_message.Message):
 
     @_builtins.property
     def gauges(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more."""
+        """The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+        `/metrics` endpoint.
+        """
 
     @_builtins.property
     def alarms(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The problems that need an operator's attention, one sentence each. The list is empty if there are none."""
+        """The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+        problems.
+        """
 
     def __init__(
         self,
@@ -246,7 +252,7 @@ class GetHotSpotsResponse(_message.Message):
     WRITTEN_FIELD_NUMBER: _builtins.int
     CALLERS_FIELD_NUMBER: _builtins.int
     operations_per_second: _builtins.float
-    """The estimated rate of all operations on keys."""
+    """The estimated total rate of key operations."""
     @_builtins.property
     def period(self) -> _duration_pb2.Duration:
         """The length of the sampling period. It is unset during the first ten seconds after the node starts."""
@@ -372,7 +378,9 @@ class MeasureDivergenceResponse(_message.Message):
     OLDEST_DIVERGENCE_FIELD_NUMBER: _builtins.int
     UNANSWERED_BY_FIELD_NUMBER: _builtins.int
     sampled: _builtins.int
-    """The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys."""
+    """The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+    node doesn't have enough keys.
+    """
     divergent: _builtins.int
     """The number of compared keys whose replicas differed."""
     unknown: _builtins.int
@@ -383,8 +391,8 @@ class MeasureDivergenceResponse(_message.Message):
 
     @_builtins.property
     def unanswered_by(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-        the call ran out of time before it could query those keys.
+        """The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+        than 0, the call ran out of time before it could query the remaining keys.
         """
 
     def __init__(

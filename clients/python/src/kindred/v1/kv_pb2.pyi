@@ -70,11 +70,13 @@ class GetResponse(_message.Message):
         STATE_UNSPECIFIED: GetResponse._State.ValueType  # 0
         """Never sent."""
         STATE_FOUND: GetResponse._State.ValueType  # 1
-        """The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose."""
+        """The response contains exactly one version. Either the key has no siblings, or `CONFLICT_MODE_PICK_LATEST`
+        selected one of them.
+        """
         STATE_CONFLICT: GetResponse._State.ValueType  # 2
         """The key has siblings. Merge them, and write the result with `context`."""
         STATE_ABSENT: GetResponse._State.ValueType  # 3
-        """The key was never written, was deleted or has expired."""
+        """The key was never written, was deleted, or has expired."""
 
     class State(_State, metaclass=_StateEnumTypeWrapper):
         """The result of a read."""
@@ -82,11 +84,13 @@ class GetResponse(_message.Message):
     STATE_UNSPECIFIED: GetResponse.State.ValueType  # 0
     """Never sent."""
     STATE_FOUND: GetResponse.State.ValueType  # 1
-    """The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose."""
+    """The response contains exactly one version. Either the key has no siblings, or `CONFLICT_MODE_PICK_LATEST`
+    selected one of them.
+    """
     STATE_CONFLICT: GetResponse.State.ValueType  # 2
     """The key has siblings. Merge them, and write the result with `context`."""
     STATE_ABSENT: GetResponse.State.ValueType  # 3
-    """The key was never written, was deleted or has expired."""
+    """The key was never written, was deleted, or has expired."""
 
     STATE_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
@@ -96,19 +100,19 @@ class GetResponse(_message.Message):
     state: Global___GetResponse.State.ValueType
     """Whether the key has one version, several versions or none."""
     context: _builtins.bytes
-    """An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-    `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-    this cluster.
+    """An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+    as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+    cluster.
     """
     revision: _builtins.int
-    """The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-    deleted in between. It is 0 if the key was never written.
+    """The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+    even if the key is deleted and re-created. It is 0 if the key was never written.
     """
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Version]:
-        """The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-        the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-        appears as `deleted`.
+        """The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+        is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+        value. Deletions and expired values appear as `deleted`.
         """
 
     @_builtins.property
@@ -154,20 +158,20 @@ class PutRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-    covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-    `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+    """A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+    context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+    call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
     """
     blind: _types_pb2.BlindWrite.ValueType
     """How a write without a context treats the stored versions."""
     keep_expiry: _builtins.bool
     """Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-    time applies. The new version never expires if one of those values never expires, or if the write replaces
-    nothing. Must be true if set.
+    expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+    never expires if there is no value to replace. If you set this field, it must be true.
     """
     return_current: _builtins.bool
-    """Whether to return the current value when the condition is false. Default: false, which returns only the current
-    revision and context.
+    """Whether to return the current value when the condition is false. Default: false, in which case the response
+    contains only the current revision and context.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -185,8 +189,8 @@ class PutRequest(_message.Message):
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-        than zero and at most 100 years.
+        """How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+        greater than zero and at most 100 years.
         """
 
     @_builtins.property
@@ -238,8 +242,8 @@ Global___PutRequest: _TypeAlias = PutRequest  # noqa: Y015
 
 @_typing.final
 class Condition(_message.Message):
-    """A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
-    Conditions are available only in linearizable buckets.
+    """A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
+    atomically. Conditions are available only in linearizable buckets.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -249,17 +253,17 @@ class Condition(_message.Message):
     REVISION_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     absent: _builtins.bool
-    """Requires that the key was never written, was deleted or has expired. Must be true if set."""
+    """Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true."""
     present: _builtins.bool
-    """Requires that the key has a value. Must be true if set."""
+    """Requires that the key has a value. If you set this field, it must be true."""
     revision: _builtins.int
-    """Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-    the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-    garbage-collected, the revision of an absent key may not match even though the key was not written.
+    """Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+    never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+    change the revision of an absent key even without a new write.
     """
     data: _builtins.bytes
-    """Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-    and then changed back. The limit is `Bucket.max_value_bytes`.
+    """Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+    changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
     """
     def __init__(
         self,
@@ -293,26 +297,26 @@ class PutResponse(_message.Message):
     VERSIONS_HELD_FIELD_NUMBER: _builtins.int
     REVISION_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
-    """Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-    was written.
+    """Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+    not met and nothing was written.
     """
     context: _builtins.bytes
-    """A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-    this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-    applied, the context covers the current state.
+    """A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+    this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+    not applied, the context covers the current state.
     """
     versions_held: _builtins.int
-    """The number of versions, including deletions, that a read of the coordinating replica would have returned right
-    after this write. Other replicas may have more.
+    """The number of versions, including deletions, that a read from the coordinating replica would have returned right
+    after this write. Other replicas may have more versions.
 
-    A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-    that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-    resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-    since been replaced, or because the write is stored only as hints so far.
+    A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+    that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+    `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+    you retry a write that has since been replaced, or if the write has so far been stored only as hints.
     """
     revision: _builtins.int
-    """The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-    linearizable buckets. A lock uses it as its fencing token.
+    """The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+    buckets. Locks use the revision as their fencing token.
     """
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
@@ -324,7 +328,7 @@ class PutResponse(_message.Message):
 
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the write had been replicated when the server responded."""
+        """The replication status of the write at the time of the response."""
 
     def __init__(
         self,
@@ -373,9 +377,9 @@ class DeleteRequest(_message.Message):
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-    covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-    `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+    """A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+    context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+    call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
     """
     blind: _types_pb2.BlindWrite.ValueType
     """How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
@@ -385,9 +389,9 @@ class DeleteRequest(_message.Message):
     return_current: _builtins.bool
     """Whether to return the current value when the condition is false. See `PutRequest.return_current`."""
     keeps_later: _builtins.bool
-    """In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-    later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-    buckets, a deletion with a context always preserves later writes. Default: false.
+    """Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+    later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+    context. In other buckets, a deletion with a context always preserves later writes. Default: false.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -451,12 +455,12 @@ class DeleteResponse(_message.Message):
     applied: _builtins.bool
     """Whether the deletion was applied. See `PutResponse.applied`."""
     context: _builtins.bytes
-    """A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-    creates the key again. If the deletion was not applied, the context covers the current state.
+    """A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+    re-create the key. If the deletion was not applied, the context covers the current state.
     """
     versions_held: _builtins.int
-    """The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-    after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+    """The number of versions, including this deletion, that a read from the coordinating replica would have returned
+    right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
     `PutResponse.versions_held`.
     """
     revision: _builtins.int
@@ -467,7 +471,7 @@ class DeleteResponse(_message.Message):
 
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the deletion had been replicated when the server responded."""
+        """The replication status of the deletion at the time of the response."""
 
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
@@ -519,11 +523,11 @@ class TouchRequest(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     never: _builtins.bool
-    """Removes the expiration time. Must be true if set."""
+    """Removes the expiration time. If you set this field, it must be true."""
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-    If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-    (`CONFLICT`). Default: empty, which touches the stored version.
+    """A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+    context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+    `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -531,8 +535,8 @@ class TouchRequest(_message.Message):
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-        zero and at most 100 years.
+        """How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+        than zero and at most 100 years.
         """
 
     @_builtins.property
@@ -575,14 +579,14 @@ class TouchResponse(_message.Message):
     CONTEXT_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
     applied: _builtins.bool
-    """Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+    """Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
     written.
     """
     context: _builtins.bytes
     """A context that covers the current state of the key, at most 4 KiB."""
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the write had been replicated when the server responded. It is unset if the touch was not applied."""
+        """The replication status of the write at the time of the response. It is unset if the touch was not applied."""
 
     def __init__(
         self,
@@ -614,9 +618,9 @@ class UpdateRequest(_message.Message):
     TTL_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-    the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-    which covers everything that a quorum of replicas holds.
+    """A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+    affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+    context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -624,22 +628,26 @@ class UpdateRequest(_message.Message):
 
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Change]:
-        """The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-        together.
+        """A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+        replicated together.
         """
 
     @_builtins.property
     def ttl(self) -> _duration_pb2.Duration:
-        """The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-        change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+        """The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+        the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+        default TTL.
         """
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-        every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-        and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-        key's last 32 updates with the value, and keeps more in memory for ten minutes.
+        """The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+        set `retry` on every attempt after the first.
+
+        The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+        arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+        ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+        memory for ten minutes.
         """
 
     def __init__(
@@ -661,8 +669,8 @@ Global___UpdateRequest: _TypeAlias = UpdateRequest  # noqa: Y015
 
 @_typing.final
 class Change(_message.Message):
-    """One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
-    change two separate fields.
+    """One change to a CRDT. A field is identified by its name and its type, so a `count` and an `assign` with the same path
+    affect two separate fields.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -679,23 +687,23 @@ class Change(_message.Message):
     REMOVE_FIELD_NUMBER: _builtins.int
     RUNNING_TOTAL_FIELD_NUMBER: _builtins.int
     count: _builtins.int
-    """Adds this amount to a counter. A negative amount subtracts."""
+    """Adds this amount to a counter. Use a negative amount to decrement the counter."""
     count_up: _builtins.int
     """Adds this amount to a grow-only counter."""
     at_least: _builtins.int
-    """Raises a maximum to this number if it is currently smaller."""
+    """Updates a field that tracks a maximum. The field is set to this number if its current value is smaller."""
     at_most: _builtins.int
-    """Lowers a minimum to this number if it is currently larger."""
+    """Updates a field that tracks a minimum. The field is set to this number if its current value is larger."""
     flag: _builtins.bool
-    """Enables or disables a flag. If both happen concurrently, the flag is enabled."""
+    """Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled."""
     remove: _builtins.bool
-    """Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-    Must be true if set.
+    """Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+    removal. If you set this field, it must be true.
     """
     @_builtins.property
     def path(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-        each. Default: empty, which changes the key's top-level value.
+        """The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+        bytes each. Default: empty, which refers to the key's top-level value.
         """
 
     @_builtins.property
@@ -708,12 +716,12 @@ class Change(_message.Message):
 
     @_builtins.property
     def once_set(self) -> Global___SetChange:
-        """Adds or removes members of a set in which a removed member can never be added again."""
+        """Adds or removes members of a two-phase set, in which a removed member can never be added again."""
 
     @_builtins.property
     def running_total(self) -> Global___RunningTotal:
-        """Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-        counted twice. It is available only in linearizable buckets.
+        """Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+        already counted, so nothing is counted twice. This change is available only in linearizable buckets.
         """
 
     def __init__(
@@ -744,10 +752,10 @@ Global___Change: _TypeAlias = Change  # noqa: Y015
 @_typing.final
 class RunningTotal(_message.Message):
     """The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
-    has no effect, no matter when it arrives or through which node.
+    has no effect, no matter when it arrives or which node receives it.
 
-    A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
-    determines its outcome: an amount that the next total leaves out is not counted.
+    A client keeps one call in flight and accumulates further increments while it waits. If a call fails, you decide
+    whether its increments count. Include them in the next call's total to count them, or leave them out to discard them.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -756,9 +764,10 @@ class RunningTotal(_message.Message):
     SEQUENCE_FIELD_NUMBER: _builtins.int
     TOTAL_FIELD_NUMBER: _builtins.int
     writer_id: _builtins.bytes
-    """The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-    number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-    that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+    """The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+    `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+    counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+    longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
     """
     sequence: _builtins.int
     """The sequence number of this call, starting at 1. If a call gets no response, retry it with the same sequence number
@@ -785,8 +794,8 @@ Global___RunningTotal: _TypeAlias = RunningTotal  # noqa: Y015
 
 @_typing.final
 class SetChange(_message.Message):
-    """The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
-    ends up in the set, except in a `once_set`.
+    """The members to add to and remove from a set. Each member must be 1 to 1,024 bytes long. A member that appears in both
+    lists ends up in the set, unless the set is a `once_set`.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -827,8 +836,9 @@ class UpdateResponse(_message.Message):
     DOT_FIELD_NUMBER: _builtins.int
     WRITER_ID_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-    removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+    """A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+    removals affect only that state. To read your own update at any consistency level, pass it as
+    `ReadOptions.min_context`.
     """
     writer_id: _builtins.bytes
     """The writer ID to use in later calls. It is set only in response to a `RunningTotal` that has no `writer_id`."""
@@ -838,7 +848,7 @@ class UpdateResponse(_message.Message):
 
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
-        """How far the update had been replicated when the server responded."""
+        """The replication status of the update at the time of the response."""
 
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
@@ -876,8 +886,8 @@ class BatchGetRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Key]:
-        """The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-        (`TOO_LARGE`).
+        """A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+        `INVALID_ARGUMENT` (`TOO_LARGE`).
         """
 
     @_builtins.property
@@ -980,14 +990,15 @@ class BatchWriteRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def mutations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Mutation]:
-        """The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-        (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+        """A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+        `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
         """
 
     @_builtins.property
     def options(self) -> _types_pb2.WriteOptions:
-        """The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-        derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+        """The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+        batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+        the batch as long as you don't change it.
         """
 
     def __init__(
@@ -1064,8 +1075,8 @@ class PipelineRequest(_message.Message):
     OPERATIONS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def operations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Operation]:
-        """The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-        differently.
+        """A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+        necessarily get their results in one message.
         """
 
     def __init__(
@@ -1118,8 +1129,9 @@ class Operation(_message.Message):
 
     @_builtins.property
     def timeout(self) -> _duration_pb2.Duration:
-        """The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-        shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+        """The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+        If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+        deadline.
         """
 
     def __init__(
@@ -1243,11 +1255,13 @@ class GetWriteOutcomeRequest(_message.Message):
     """The request ID of the write, exactly 16 bytes. Required."""
     @_builtins.property
     def key(self) -> _types_pb2.Key:
-        """The key of the write. Required."""
+        """The key that the write targeted. Required."""
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings."""
+        """How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+        settings.
+        """
 
     def __init__(
         self,
@@ -1281,8 +1295,9 @@ class GetWriteOutcomeResponse(_message.Message):
         OUTCOME_APPLIED: GetWriteOutcomeResponse._Outcome.ValueType  # 1
         """The write was applied."""
         OUTCOME_NOT_SEEN: GetWriteOutcomeResponse._Outcome.ValueType  # 2
-        """None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-        later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
+        """None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+        replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+        the write was not applied.
         """
 
     class Outcome(_Outcome, metaclass=_OutcomeEnumTypeWrapper):
@@ -1293,8 +1308,9 @@ class GetWriteOutcomeResponse(_message.Message):
     OUTCOME_APPLIED: GetWriteOutcomeResponse.Outcome.ValueType  # 1
     """The write was applied."""
     OUTCOME_NOT_SEEN: GetWriteOutcomeResponse.Outcome.ValueType  # 2
-    """None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-    later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
+    """None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+    replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+    the write was not applied.
     """
 
     OUTCOME_FIELD_NUMBER: _builtins.int
@@ -1306,7 +1322,7 @@ class GetWriteOutcomeResponse(_message.Message):
     """A context that covers the state of the queried replicas, at most 4 KiB."""
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
-        """The dot of the version that the write created. It is set with `OUTCOME_APPLIED`."""
+        """The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`."""
 
     def __init__(
         self,
@@ -1347,9 +1363,9 @@ class ScanRequest(_message.Message):
         CONTENT_COUNT: ScanRequest._Content.ValueType  # 3
         """Returns no rows, only the totals in `ScanResponse.progress`."""
         CONTENT_GROUPS: ScanRequest._Content.ValueType  # 4
-        """Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
-        particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
-        bucket.
+        """Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
+        are returned in no particular order. The scan skips from one group to the next instead of reading every key.
+        `range` must specify only the bucket.
         """
 
     class Content(_Content, metaclass=_ContentEnumTypeWrapper):
@@ -1364,9 +1380,9 @@ class ScanRequest(_message.Message):
     CONTENT_COUNT: ScanRequest.Content.ValueType  # 3
     """Returns no rows, only the totals in `ScanResponse.progress`."""
     CONTENT_GROUPS: ScanRequest.Content.ValueType  # 4
-    """Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
-    particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
-    bucket.
+    """Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
+    are returned in no particular order. The scan skips from one group to the next instead of reading every key.
+    `range` must specify only the bucket.
     """
 
     RANGE_FIELD_NUMBER: _builtins.int
@@ -1378,9 +1394,9 @@ class ScanRequest(_message.Message):
     content: Global___ScanRequest.Content.ValueType
     """What to return for each key. Default: `CONTENT_KEYS`."""
     resume_token: _builtins.bytes
-    """The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-    range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-    which starts at the beginning.
+    """The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+    content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+    starts the scan from the beginning.
     """
     limit: _builtins.int
     """The maximum number of rows to return. Default: 0, which means no limit."""
@@ -1394,7 +1410,7 @@ class ScanRequest(_message.Message):
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+        """The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
         `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
         """
 
@@ -1418,9 +1434,9 @@ Global___ScanRequest: _TypeAlias = ScanRequest  # noqa: Y015
 
 @_typing.final
 class ScanResponse(_message.Message):
-    """One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
-    earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
-    token.
+    """One page of a scan. The stream ends after a message that has `done` set, or after `ScanRequest.limit` rows. If the
+    stream ends earlier, with or without an error, the rows that you received are still valid, and you can continue from
+    the last resume token.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1430,18 +1446,20 @@ class ScanResponse(_message.Message):
     PROGRESS_FIELD_NUMBER: _builtins.int
     DONE_FIELD_NUMBER: _builtins.int
     resume_token: _builtins.bytes
-    """A token that continues the scan after the last row of this message. It is always set and stays valid for the
-    lifetime of the cluster.
+    """A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+    of the cluster.
     """
     done: _builtins.bool
     """Whether the scan has reached the end of the range."""
     @_builtins.property
     def rows(self) -> _containers.RepeatedCompositeFieldContainer[Global___ScanRow]:
-        """The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress."""
+        """The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+        report.
+        """
 
     @_builtins.property
     def progress(self) -> Global___ScanProgress:
-        """The progress of the whole scan, including the parts before `ScanRequest.resume_token`."""
+        """The progress of the whole scan, including the work that was done before it was resumed."""
 
     def __init__(
         self,
@@ -1501,9 +1519,11 @@ class ScanProgress(_message.Message):
     fraction: _builtins.float
     """The fraction of the bucket that has been scanned, from 0 to 1."""
     rows: _builtins.int
-    """The number of keys found. It is also set with `CONTENT_COUNT`."""
+    """The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`."""
     bytes: _builtins.int
-    """The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values."""
+    """The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+    values.
+    """
     def __init__(
         self,
         *,

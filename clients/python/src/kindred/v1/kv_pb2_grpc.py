@@ -28,9 +28,9 @@ if _version_not_supported:
 class KeyValueServiceStub:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-    client.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+    limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+    details reach the client.
     """
 
     def __init__(self, channel):
@@ -94,9 +94,9 @@ class KeyValueServiceStub:
 class KeyValueServiceServicer:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-    client.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+    limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+    details reach the client.
     """
 
     def Get(self, request, context):
@@ -137,8 +137,8 @@ class KeyValueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def BatchGet(self, request, context):
-        """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-        order in which they complete. Use `index` to match results to keys.
+        """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+        as that read completes. Use `index` to match results to keys.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -146,7 +146,7 @@ class KeyValueServiceServicer:
 
     def BatchWrite(self, request, context):
         """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-        one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+        one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -162,9 +162,9 @@ class KeyValueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Scan(self, request, context):
-        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-        keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-        snapshot: each key that is written during the scan may or may not be included.
+        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+        key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+        a key that is written during the scan may or may not be included.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -241,9 +241,9 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
 class KeyValueService:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-    client.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+    limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+    details reach the client.
     """
 
     @staticmethod

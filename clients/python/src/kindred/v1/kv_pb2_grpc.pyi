@@ -29,9 +29,9 @@ GRPC_VERSION: str
 class KeyValueServiceStub:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-    client.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+    limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+    details reach the client.
     """
 
     @_typing.overload
@@ -53,12 +53,12 @@ class KeyValueServiceStub:
     automatically instead of creating siblings.
     """
     BatchGet: _grpc.UnaryStreamMultiCallable[_kv_pb2.BatchGetRequest, _kv_pb2.BatchGetResponse]
-    """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-    order in which they complete. Use `index` to match results to keys.
+    """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+    as that read completes. Use `index` to match results to keys.
     """
     BatchWrite: _grpc.UnaryStreamMultiCallable[_kv_pb2.BatchWriteRequest, _kv_pb2.BatchWriteResponse]
     """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-    one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+    one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
     """
     Pipeline: _grpc.StreamStreamMultiCallable[_kv_pb2.PipelineRequest, _kv_pb2.PipelineResponse]
     """Runs many operations over one stream, which gives the highest throughput. The server processes operations that
@@ -66,9 +66,9 @@ class KeyValueServiceStub:
     match results to operations.
     """
     Scan: _grpc.UnaryStreamMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]
-    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-    keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-    snapshot: each key that is written during the scan may or may not be included.
+    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+    key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+    a key that is written during the scan may or may not be included.
     """
     GetWriteOutcome: _grpc.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
@@ -77,9 +77,9 @@ class KeyValueServiceStub:
 class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-    client.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+    limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+    details reach the client.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -98,12 +98,12 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     automatically instead of creating siblings.
     """
     BatchGet: _aio.UnaryStreamMultiCallable[_kv_pb2.BatchGetRequest, _kv_pb2.BatchGetResponse]  # type: ignore[assignment]
-    """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-    order in which they complete. Use `index` to match results to keys.
+    """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+    as that read completes. Use `index` to match results to keys.
     """
     BatchWrite: _aio.UnaryStreamMultiCallable[_kv_pb2.BatchWriteRequest, _kv_pb2.BatchWriteResponse]  # type: ignore[assignment]
     """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-    one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+    one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
     """
     Pipeline: _aio.StreamStreamMultiCallable[_kv_pb2.PipelineRequest, _kv_pb2.PipelineResponse]  # type: ignore[assignment]
     """Runs many operations over one stream, which gives the highest throughput. The server processes operations that
@@ -111,9 +111,9 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     match results to operations.
     """
     Scan: _aio.UnaryStreamMultiCallable[_kv_pb2.ScanRequest, _kv_pb2.ScanResponse]  # type: ignore[assignment]
-    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-    keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-    snapshot: each key that is written during the scan may or may not be included.
+    """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+    key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+    a key that is written during the scan may or may not be included.
     """
     GetWriteOutcome: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]  # type: ignore[assignment]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
@@ -121,9 +121,9 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
 class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
-    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-    exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-    client.
+    A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+    limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+    details reach the client.
     """
 
     @_abc_1.abstractmethod
@@ -176,8 +176,8 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.BatchGetRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.BatchGetResponse], _abc.AsyncIterator[_kv_pb2.BatchGetResponse]]:
-        """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-        order in which they complete. Use `index` to match results to keys.
+        """Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+        as that read completes. Use `index` to match results to keys.
         """
 
     @_abc_1.abstractmethod
@@ -187,7 +187,7 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.BatchWriteResponse], _abc.AsyncIterator[_kv_pb2.BatchWriteResponse]]:
         """Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-        one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+        one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
         """
 
     @_abc_1.abstractmethod
@@ -207,9 +207,9 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _kv_pb2.ScanRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_kv_pb2.ScanResponse], _abc.AsyncIterator[_kv_pb2.ScanResponse]]:
-        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-        keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-        snapshot: each key that is written during the scan may or may not be included.
+        """Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+        key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+        a key that is written during the scan may or may not be included.
         """
 
     @_abc_1.abstractmethod

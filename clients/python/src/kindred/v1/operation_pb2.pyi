@@ -33,7 +33,7 @@ class StartRepairRequest(_message.Message):
     bucket: _builtins.str
     """The bucket to repair. Default: all buckets."""
     dry_run: _builtins.bool
-    """Whether to only count the differences without repairing them."""
+    """Whether to count the differences without repairing them."""
     bytes_per_second_max: _builtins.int
     """The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting."""
     def __init__(
@@ -87,11 +87,11 @@ class StartDeleteRequest(_message.Message):
     KEYS_PER_SECOND_MAX_FIELD_NUMBER: _builtins.int
     WRITTEN_BEFORE_FIELD_NUMBER: _builtins.int
     whole_bucket: _builtins.bool
-    """Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-    start or end. An empty group counts as no group. Default: false.
+    """Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+    or end. An empty group is treated as no group. Default: false.
     """
     dry_run: _builtins.bool
-    """Whether to only count the keys without deleting them. Default: false."""
+    """Whether to count the keys without deleting them. Default: false."""
     keys_per_second_max: _builtins.int
     """The maximum number of keys to delete per second. Default: 0, which uses the node's setting."""
     @_builtins.property
@@ -101,7 +101,8 @@ class StartDeleteRequest(_message.Message):
     @_builtins.property
     def written_before(self) -> _timestamp_pb2.Timestamp:
         """Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-        `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+        `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+        deletes keys regardless of when they were written.
         """
 
     def __init__(
@@ -227,7 +228,7 @@ class LongRunning(_message.Message):
     detail: _builtins.str
     """A one-sentence, human-readable description of what the operation is doing."""
     dry_run: _builtins.bool
-    """Whether the operation only counts keys and changes nothing."""
+    """Whether the operation is a dry run, which counts keys without changing them."""
     bucket: _builtins.str
     """The bucket that the operation is limited to. It is empty if the operation covers all buckets."""
     @_builtins.property
@@ -243,11 +244,11 @@ class LongRunning(_message.Message):
         """The work done so far, by counter name. Each name includes its unit.
 
         A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-        `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-        that were unavailable or not ready, and `detail` lists them.
+        `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+        `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
 
-        A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-        during the deletion or had too few available replicas. Start the deletion again to remove them.
+        A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+        changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
         """
 
     @_builtins.property
@@ -286,7 +287,7 @@ class GetOperationRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`)."""
+    """The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`)."""
     def __init__(
         self,
         *,
@@ -332,7 +333,7 @@ class ListOperationsRequest(_message.Message):
 
     RUNNING_ONLY_FIELD_NUMBER: _builtins.int
     running_only: _builtins.bool
-    """Whether to leave out operations that have ended."""
+    """Whether to omit operations that have ended."""
     def __init__(
         self,
         *,
@@ -378,8 +379,8 @@ class CancelOperationRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-    has already ended has no effect.
+    """The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+    operation that has already ended has no effect.
     """
     def __init__(
         self,
@@ -426,7 +427,7 @@ class WatchOperationRequest(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`)."""
+    """The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`)."""
     def __init__(
         self,
         *,

@@ -26,8 +26,8 @@ if _version_not_supported:
 
 
 class OperationServiceStub:
-    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-    until it stops.
+    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+    operations, which is lost when the node stops.
     """
 
     def __init__(self, channel):
@@ -69,14 +69,15 @@ class OperationServiceStub:
 
 
 class OperationServiceServicer:
-    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-    until it stops.
+    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+    operations, which is lost when the node stops.
     """
 
     def StartRepair(self, request, context):
         """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-        whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-        runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+        a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+        (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,8 +85,8 @@ class OperationServiceServicer:
 
     def StartDelete(self, request, context):
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-        survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-        `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+        already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -99,7 +100,7 @@ class OperationServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListOperations(self, request, context):
-        """Returns the operations that the node remembers, newest first.
+        """Returns the operations in the node's history, newest first.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -113,8 +114,9 @@ class OperationServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def WatchOperation(self, request, context):
-        """Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-        the operation.
+        """Streams the state of an operation. The server sends the current state immediately, and then sends an update
+        whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+        stream.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -162,8 +164,8 @@ def add_OperationServiceServicer_to_server(servicer, server):
 
  # This class is part of an EXPERIMENTAL API.
 class OperationService:
-    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-    until it stops.
+    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+    operations, which is lost when the node stops.
     """
 
     @staticmethod

@@ -27,8 +27,8 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class OperationServiceStub:
-    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-    until it stops.
+    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+    operations, which is lost when the node stops.
     """
 
     @_typing.overload
@@ -37,56 +37,60 @@ class OperationServiceStub:
     def __new__(cls, channel: _aio.Channel) -> OperationServiceAsyncStub: ...
     StartRepair: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartRepairRequest, _operation_pb2.StartRepairResponse]
     """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-    whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-    runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+    a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+    (`OPERATION_RUNNING`).
     """
     StartDelete: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-    survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-    `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+    already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
     GetOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]
     """Returns one operation."""
     ListOperations: _grpc.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]
-    """Returns the operations that the node remembers, newest first."""
+    """Returns the operations in the node's history, newest first."""
     CancelOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]
     """Cancels an operation. Work that the operation has already done is not undone."""
     WatchOperation: _grpc.UnaryStreamMultiCallable[_operation_pb2.WatchOperationRequest, _operation_pb2.WatchOperationResponse]
-    """Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-    the operation.
+    """Streams the state of an operation. The server sends the current state immediately, and then sends an update
+    whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+    stream.
     """
 
 @_typing.type_check_only
 class OperationServiceAsyncStub(OperationServiceStub):
-    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-    until it stops.
+    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+    operations, which is lost when the node stops.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     StartRepair: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartRepairRequest, _operation_pb2.StartRepairResponse]  # type: ignore[assignment]
     """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-    whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-    runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+    a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+    (`OPERATION_RUNNING`).
     """
     StartDelete: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartDeleteRequest, _operation_pb2.StartDeleteResponse]  # type: ignore[assignment]
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-    survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-    `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+    already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
     GetOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]  # type: ignore[assignment]
     """Returns one operation."""
     ListOperations: _aio.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]  # type: ignore[assignment]
-    """Returns the operations that the node remembers, newest first."""
+    """Returns the operations in the node's history, newest first."""
     CancelOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.CancelOperationRequest, _operation_pb2.CancelOperationResponse]  # type: ignore[assignment]
     """Cancels an operation. Work that the operation has already done is not undone."""
     WatchOperation: _aio.UnaryStreamMultiCallable[_operation_pb2.WatchOperationRequest, _operation_pb2.WatchOperationResponse]  # type: ignore[assignment]
-    """Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-    the operation.
+    """Streams the state of an operation. The server sends the current state immediately, and then sends an update
+    whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+    stream.
     """
 
 class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
-    """Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-    until it stops.
+    """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+    operations, which is lost when the node stops.
     """
 
     @_abc_1.abstractmethod
@@ -96,8 +100,9 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.StartRepairResponse, _abc.Awaitable[_operation_pb2.StartRepairResponse]]:
         """Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-        whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-        runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+        a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+        (`OPERATION_RUNNING`).
         """
 
     @_abc_1.abstractmethod
@@ -107,8 +112,8 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.StartDeleteResponse, _abc.Awaitable[_operation_pb2.StartDeleteResponse]]:
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-        survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-        `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+        already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
 
     @_abc_1.abstractmethod
@@ -125,7 +130,7 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _operation_pb2.ListOperationsRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.ListOperationsResponse, _abc.Awaitable[_operation_pb2.ListOperationsResponse]]:
-        """Returns the operations that the node remembers, newest first."""
+        """Returns the operations in the node's history, newest first."""
 
     @_abc_1.abstractmethod
     def CancelOperation(
@@ -141,8 +146,9 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _operation_pb2.WatchOperationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_operation_pb2.WatchOperationResponse], _abc.AsyncIterator[_operation_pb2.WatchOperationResponse]]:
-        """Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-        the operation.
+        """Streams the state of an operation. The server sends the current state immediately, and then sends an update
+        whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+        stream.
         """
 
 def add_OperationServiceServicer_to_server(servicer: OperationServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

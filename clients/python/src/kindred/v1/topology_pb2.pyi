@@ -35,11 +35,11 @@ class _NodeStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_NodeState.V
     NODE_STATE_SUSPECT: _NodeState.ValueType  # 3
     """The node has been silent for longer than usual. It is queried last, but still receives writes."""
     NODE_STATE_FAILED: _NodeState.ValueType  # 4
-    """The node has been silent for so long that it is considered down. Its writes are stored as hints."""
+    """The node has been silent for so long that it is considered down. Writes intended for it are stored as hints."""
 
 class NodeState(_NodeState, metaclass=_NodeStateEnumTypeWrapper):
     """The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
-    are stored. It never changes which nodes are the replicas of a key.
+    are stored. The state never affects which nodes are a key's replicas.
     """
 
 NODE_STATE_UNSPECIFIED: NodeState.ValueType  # 0
@@ -49,7 +49,7 @@ NODE_STATE_UP: NodeState.ValueType  # 2
 NODE_STATE_SUSPECT: NodeState.ValueType  # 3
 """The node has been silent for longer than usual. It is queried last, but still receives writes."""
 NODE_STATE_FAILED: NodeState.ValueType  # 4
-"""The node has been silent for so long that it is considered down. Its writes are stored as hints."""
+"""The node has been silent for so long that it is considered down. Writes intended for it are stored as hints."""
 Global___NodeState: _TypeAlias = NodeState  # noqa: Y015
 
 @_typing.final
@@ -75,7 +75,7 @@ class Node(_message.Message):
     STATE_REASON_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the node from its configuration, which is unique in the cluster."""
+    """The node's configured ID, which is unique in the cluster."""
     address: _builtins.str
     """The gRPC address for clients, as `host:port`."""
     datacenter: _builtins.str
@@ -87,9 +87,10 @@ class Node(_message.Message):
     state: Global___NodeState.ValueType
     """The state of the node as the responding node sees it."""
     phi: _builtins.float
-    """The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-    arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-    is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+    """The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+    still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+    failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+    that it doesn't monitor directly.
     """
     owned_fraction: _builtins.float
     """The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N."""
@@ -105,8 +106,9 @@ class Node(_message.Message):
     """A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored."""
     @_builtins.property
     def tokens(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-        because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+        """The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+        digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+        `include_tokens`.
         """
 
     @_builtins.property
@@ -117,14 +119,14 @@ class Node(_message.Message):
 
     @_builtins.property
     def up_since(self) -> _timestamp_pb2.Timestamp:
-        """When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-        between the two. It is unset if the node is not up.
+        """When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+        contact between the two nodes. It is unset if the node is not up.
         """
 
     @_builtins.property
     def last_heartbeat_ago(self) -> _duration_pb2.Duration:
-        """The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-        for the responding node itself.
+        """The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+        and for any node that it has never heard from directly.
         """
 
     def __init__(
@@ -166,13 +168,13 @@ class Topology(_message.Message):
     HASH_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
-    """The name of the cluster from its configuration."""
+    """The configured name of the cluster."""
     epoch: _builtins.int
     """The map version, which increases with every change to the cluster map."""
     hash: _builtins.str
-    """The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-    byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-    one byte, and the group.
+    """The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+    concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+    bucket name, the byte 0x01, the group's length (one byte) and the group itself.
     """
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
@@ -202,7 +204,7 @@ class GetTopologyRequest(_message.Message):
 
     INCLUDE_TOKENS_FIELD_NUMBER: _builtins.int
     include_tokens: _builtins.bool
-    """Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false."""
+    """Whether to populate `Node.tokens`. A node with a weight of 1 has about 160 tokens. Default: false."""
     def __init__(
         self,
         *,
@@ -248,7 +250,7 @@ class WatchTopologyRequest(_message.Message):
 
     INCLUDE_TOKENS_FIELD_NUMBER: _builtins.int
     include_tokens: _builtins.bool
-    """Whether to fill `Node.tokens`. Default: false."""
+    """Whether to populate `Node.tokens`. Default: false."""
     def __init__(
         self,
         *,
@@ -382,8 +384,8 @@ class GetPlacementRequest(_message.Message):
 
     BUCKET_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
-    """The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-    `default`.
+    """The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+    bucket.
     """
     def __init__(
         self,
@@ -413,10 +415,12 @@ class GetPlacementResponse(_message.Message):
     topology_epoch: _builtins.int
     """The map version that this table is based on."""
     hash: _builtins.str
-    """The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node."""
+    """The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+    node.
+    """
     partition_bits: _builtins.int
-    """The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-    partitions is 2 to this power.
+    """The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+    2^`partition_bits` partitions.
     """
     replication: _builtins.int
     """The replication factor (N), at least 1."""
@@ -457,7 +461,7 @@ class PlacementNode(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
-    """The ID of the node from its configuration."""
+    """The node's configured ID."""
     address: _builtins.str
     """The gRPC address for clients, as `host:port`."""
     def __init__(

@@ -69,8 +69,9 @@ class TopologyServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def WatchTopology(self, request, context):
-        """Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-        continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+        """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+        change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+        ends with `UNAVAILABLE`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -84,8 +85,8 @@ class TopologyServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def GetPlacement(self, request, context):
-        """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-        table once, and again whenever a read or write report has a different `topology_epoch`.
+        """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+        table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -36,14 +36,15 @@ class TopologyServiceStub:
     GetTopology: _grpc.UnaryUnaryMultiCallable[_topology_pb2.GetTopologyRequest, _topology_pb2.GetTopologyResponse]
     """Returns all nodes."""
     WatchTopology: _grpc.UnaryStreamMultiCallable[_topology_pb2.WatchTopologyRequest, _topology_pb2.WatchTopologyResponse]
-    """Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-    continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+    """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+    change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+    ends with `UNAVAILABLE`.
     """
     Locate: _grpc.UnaryUnaryMultiCallable[_topology_pb2.LocateRequest, _topology_pb2.LocateResponse]
     """Returns the nodes that store a key. The key doesn't have to exist."""
     GetPlacement: _grpc.UnaryUnaryMultiCallable[_topology_pb2.GetPlacementRequest, _topology_pb2.GetPlacementResponse]
-    """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-    table once, and again whenever a read or write report has a different `topology_epoch`.
+    """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+    table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
     """
 
 @_typing.type_check_only
@@ -54,14 +55,15 @@ class TopologyServiceAsyncStub(TopologyServiceStub):
     GetTopology: _aio.UnaryUnaryMultiCallable[_topology_pb2.GetTopologyRequest, _topology_pb2.GetTopologyResponse]  # type: ignore[assignment]
     """Returns all nodes."""
     WatchTopology: _aio.UnaryStreamMultiCallable[_topology_pb2.WatchTopologyRequest, _topology_pb2.WatchTopologyResponse]  # type: ignore[assignment]
-    """Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-    continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+    """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+    change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+    ends with `UNAVAILABLE`.
     """
     Locate: _aio.UnaryUnaryMultiCallable[_topology_pb2.LocateRequest, _topology_pb2.LocateResponse]  # type: ignore[assignment]
     """Returns the nodes that store a key. The key doesn't have to exist."""
     GetPlacement: _aio.UnaryUnaryMultiCallable[_topology_pb2.GetPlacementRequest, _topology_pb2.GetPlacementResponse]  # type: ignore[assignment]
-    """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-    table once, and again whenever a read or write report has a different `topology_epoch`.
+    """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+    table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
     """
 
 class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -81,8 +83,9 @@ class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _topology_pb2.WatchTopologyRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_topology_pb2.WatchTopologyResponse], _abc.AsyncIterator[_topology_pb2.WatchTopologyResponse]]:
-        """Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-        continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+        """Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+        change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+        ends with `UNAVAILABLE`.
         """
 
     @_abc_1.abstractmethod
@@ -99,8 +102,8 @@ class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _topology_pb2.GetPlacementRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_topology_pb2.GetPlacementResponse, _abc.Awaitable[_topology_pb2.GetPlacementResponse]]:
-        """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-        table once, and again whenever a read or write report has a different `topology_epoch`.
+        """Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+        table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
         """
 
 def add_TopologyServiceServicer_to_server(servicer: TopologyServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

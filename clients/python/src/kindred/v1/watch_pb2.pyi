@@ -33,16 +33,16 @@ class WatchRequest(_message.Message):
     INCLUDE_CURRENT_FIELD_NUMBER: _builtins.int
     OMIT_DATA_FIELD_NUMBER: _builtins.int
     resume_token: _builtins.bytes
-    """The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-    target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-    time.
+    """The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+    from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+    the watch at the current time.
     """
     include_current: _builtins.bool
-    """Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-    initial state is sent only if the watch can't continue from the token. Default: false.
+    """Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+    the initial state is sent only if the watch can't resume from that token. Default: false.
     """
     omit_data: _builtins.bool
-    """Whether to leave out `Value.data`. Default: false."""
+    """Whether to omit `Value.data`. Default: false."""
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """Watches one key."""
@@ -50,7 +50,7 @@ class WatchRequest(_message.Message):
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
         """Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-        time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+        time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
         """
 
     def __init__(
@@ -84,31 +84,32 @@ class WatchResponse(_message.Message):
     COMPLETE_UNTIL_FIELD_NUMBER: _builtins.int
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
     gap: _builtins.bool
-    """Whether changes before this message may have been missed. With `include_current`, the server then resends all
-    existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-    wait for `synced` and then read the watched keys yourself.
+    """Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+    resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+    you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
     """
     synced: _builtins.bool
-    """Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-    it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-    `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+    """Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+    you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+    that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+    reads or is delivered by the watch.
     """
     resume_token: _builtins.bytes
-    """A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-    the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-    with a gap.
+    """A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+    retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+    too old, the resumed watch starts with a gap.
     """
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyChange]:
-        """The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-        are sent after 10 seconds without a message.
+        """The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+        in heartbeats, which the server sends when the stream has been idle for 10 seconds.
         """
 
     @_builtins.property
     def complete_until(self) -> _timestamp_pb2.Timestamp:
-        """The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-        preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-        unset until the time is known.
+        """The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+        start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+        while a replica is unreachable. It is unset until the server can determine it.
         """
 
     def __init__(
@@ -138,7 +139,7 @@ class KeyChange(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     REPLAYED_FIELD_NUMBER: _builtins.int
     replayed: _builtins.bool
-    """Whether this state was sent because the watch switched to another replica. You may already have received this state
+    """Whether this state was sent because the watch switched to another replica. You may have already received this state
     or a newer one.
     """
     @_builtins.property

@@ -47,9 +47,9 @@ class WatchServiceServicer:
     """
 
     def Watch(self, request, context):
-        """Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-        the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-        Resume it through another node with the last resume token.
+        """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+        key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+        `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -34,9 +34,9 @@ class WatchServiceStub:
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> WatchServiceAsyncStub: ...
     Watch: _grpc.UnaryStreamMultiCallable[_watch_pb2.WatchRequest, _watch_pb2.WatchResponse]
-    """Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-    the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-    Resume it through another node with the last resume token.
+    """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+    key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+    `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
     """
 
 @_typing.type_check_only
@@ -45,9 +45,9 @@ class WatchServiceAsyncStub(WatchServiceStub):
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     Watch: _aio.UnaryStreamMultiCallable[_watch_pb2.WatchRequest, _watch_pb2.WatchResponse]  # type: ignore[assignment]
-    """Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-    the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-    Resume it through another node with the last resume token.
+    """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+    key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+    `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
     """
 
 class WatchServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -59,9 +59,9 @@ class WatchServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _watch_pb2.WatchRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_watch_pb2.WatchResponse], _abc.AsyncIterator[_watch_pb2.WatchResponse]]:
-        """Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-        the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-        Resume it through another node with the last resume token.
+        """Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+        key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+        `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
         """
 
 def add_WatchServiceServicer_to_server(servicer: WatchServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1,0 +1,188 @@
+"""Creates buckets and deletes ranges of keys."""
+
+from __future__ import annotations
+
+import enum
+import itertools
+import sys
+from datetime import timedelta
+from typing import Any
+
+import grpc
+
+from kindred._attempts import DELAY_MAX_S, FIRST_DELAY_S, Attempts
+from kindred._checks import check, check_options, duration
+from kindred._failure import Failure, from_item_status
+from kindred._operations import Operations
+from kindred._steps import Call, Sleep, Steps
+from kindred._streams import key_range
+from kindred.errors import InvalidRequestError, KindredError, Outcome, Reason
+from kindred.options import BucketSettings, Consistency
+from kindred.v1 import bucket_pb2, cluster_pb2, operation_pb2
+
+# The voters must agree on a new bucket, which takes much longer than a write when many clients race.
+_CREATE_WITHIN_S = 30.0
+_MILLISECOND = timedelta(milliseconds=1)
+
+# `BucketSettings` has the field names of `kindred.v1.Bucket`, but CreateBucket takes these names instead.
+_CONFIGURATION_NAMES = {
+    "default_ttl": "ttl_ms",
+    "default_read": "read_level",
+    "default_write": "write_level",
+    "default_handoff": "handoff",
+    "default_durability": "durability",
+    "default_blind_write": "blind_write",
+    "warn_siblings": "siblings_warn",
+    "max_siblings": "siblings_max",
+    "max_value_bytes": "value_bytes_max",
+}
+
+
+def ensure_bucket(operations: Operations, name: str, settings: BucketSettings) -> Steps[bool]:
+    check("bucket", name)
+    check_options(settings, BucketSettings)
+    wanted: dict[str, Any] = {setting: value for setting, value in settings.items() if value is not None}
+    if "default_ttl" in wanted:
+        wanted["default_ttl"] = round(duration("default_ttl", wanted["default_ttl"]) / _MILLISECOND)
+    request = cluster_pb2.CreateBucketRequest(
+        name=name, settings={_CONFIGURATION_NAMES.get(each, each): _text(wanted[each]) for each in wanted}
+    )
+    deadline = operations.clock() + max(_CREATE_WITHIN_S, operations.settings.timeout)
+    attempts = Attempts(sys.maxsize, deadline, write=True)
+    created = False
+    while (found := (yield from _get_bucket(operations, name))) is None:
+        endpoint = operations.endpoints.pick()
+        reply = yield Call("CreateBucket", request, endpoint, deadline - operations.clock())
+        if not isinstance(reply, Failure):
+            created = True
+            break
+        # These codes mean that another change, probably the same bucket, is ahead of this one.
+        raced = reply.code in (grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.ABORTED)
+        yield from _back_off(operations, attempts, reply, endpoint, retry=raced or reply.transient)
+    if found is not None:
+        _check_settings(found, wanted)
+    for endpoint in range(operations.endpoints.configured):
+        yield from _until_known(operations, name, endpoint, deadline)
+    return created
+
+
+def _get_bucket(operations: Operations, name: str) -> Steps[bucket_pb2.Bucket | None]:
+    try:
+        response = yield from operations.read("GetBucket", bucket_pb2.GetBucketRequest(name=name))
+    except KindredError as error:
+        if error.reason is Reason.BUCKET_UNKNOWN:
+            return None
+        raise
+    bucket: bucket_pb2.Bucket = response.bucket
+    return bucket
+
+
+def _until_known(operations: Operations, name: str, endpoint: int, deadline: float) -> Steps[None]:
+    """Waits until an endpoint has the bucket. A node that is down learns of the bucket when it returns."""
+    attempts = Attempts(sys.maxsize, deadline, write=False)
+    while True:
+        request = bucket_pb2.GetBucketRequest(name=name)
+        reply = yield Call("GetBucket", request, endpoint, operations.settings.timeout)
+        if not isinstance(reply, Failure) or reply.reason is not Reason.BUCKET_UNKNOWN:
+            return
+        yield from _back_off(operations, attempts, reply, endpoint, retry=True)
+
+
+def _check_settings(bucket: bucket_pb2.Bucket, wanted: dict[str, Any]) -> None:
+    for setting, value in wanted.items():
+        actual = getattr(bucket, setting)
+        if setting == "default_ttl":
+            actual = actual.ToMilliseconds()
+        elif isinstance(value, enum.Enum):
+            actual = next((member for member in type(value) if member.value == actual), actual)
+        # A linearizable bucket accepts QUORUM as a synonym of its own level.
+        if actual != value and (value, actual) != (Consistency.QUORUM, Consistency.LINEARIZABLE):
+            unit = " ms" if setting == "default_ttl" else ""
+            raise KindredError(
+                f'bucket "{bucket.name}" already exists, and its {setting} is '
+                f"{_text(actual) + unit if actual else 'not set'} instead of {_text(value)}{unit}",
+                code=grpc.StatusCode.FAILED_PRECONDITION,
+                outcome=Outcome.NOT_APPLIED,
+            )
+
+
+def _text(value: object) -> str:
+    return value.name.lower().replace("_", "-") if isinstance(value, enum.Enum) else str(value)
+
+
+def delete_prefix(operations: Operations, bucket: str, prefix: bytes, everything: bool) -> Steps[int]:
+    check("everything", everything)
+    if not prefix and not everything:
+        raise InvalidRequestError("prefix is empty; to delete every key, also pass everything=True")
+    request = operation_pb2.StartDeleteRequest(
+        range=key_range(bucket, {"prefix": prefix}), whole_bucket=not prefix
+    )
+    endpoint, deletion = yield from _start_deletion(operations, request)
+    for polls in itertools.count():
+        if deletion.state != operation_pb2.LongRunning.STATE_RUNNING:
+            break
+        yield Sleep(min(DELAY_MAX_S / 4, FIRST_DELAY_S * (polls + 1) / 4))
+        deletion = yield from _poll(operations, endpoint, deletion.id)
+    deleted, left = deletion.counters.get("keys_deleted", 0), deletion.counters.get("keys_left", 0)
+    if deletion.state == operation_pb2.LongRunning.STATE_DONE and not left:
+        return deleted
+    failure = Failure(grpc.StatusCode.ABORTED, "the deletion was canceled")
+    if deletion.HasField("error"):
+        failure = from_item_status(deletion.error)
+    elif deletion.state == operation_pb2.LongRunning.STATE_DONE:
+        failure = Failure(grpc.StatusCode.ABORTED, f"{left} keys changed concurrently or were unavailable")
+    raise KindredError(
+        f"{deleted} keys were deleted, but others remain: {failure.message}; call delete_prefix again",
+        code=failure.code,
+        outcome=Outcome.UNKNOWN,
+        attempts=1,
+        endpoint=operations.endpoints.addresses[endpoint],
+    )
+
+
+def _start_deletion(
+    operations: Operations, request: operation_pb2.StartDeleteRequest
+) -> Steps[tuple[int, operation_pb2.LongRunning]]:
+    settings = operations.settings
+    attempts = Attempts(sys.maxsize, operations.clock() + settings.timeout, write=True)
+    tried: list[int] = []
+    while True:
+        endpoint = operations.endpoints.pick((), tried)
+        reply = yield Call("StartDelete", request, endpoint, attempts.deadline - operations.clock())
+        if not isinstance(reply, Failure):
+            return endpoint, reply.operation
+        tried.append(endpoint)
+        # A node runs one deletion at a time, so wait for it. Never start a second deletion if the first may
+        # be running, because it could delete keys that are written after this call returns.
+        busy = reply.reason is Reason.OPERATION_RUNNING
+        safe = reply.transient and not reply.maybe_applied and len(tried) < settings.attempts
+        yield from _back_off(operations, attempts, reply, endpoint, retry=busy or safe)
+
+
+def _poll(operations: Operations, endpoint: int, deletion_id: str) -> Steps[operation_pb2.LongRunning]:
+    attempts = Attempts(sys.maxsize, operations.clock() + operations.settings.timeout, write=False)
+    request = operation_pb2.GetOperationRequest(id=deletion_id)
+    while True:
+        reply = yield Call("GetOperation", request, endpoint, attempts.deadline - operations.clock())
+        if not isinstance(reply, Failure):
+            deletion: operation_pb2.LongRunning = reply.operation
+            return deletion
+        try:
+            yield from _back_off(operations, attempts, reply, endpoint, retry=reply.transient)
+        except KindredError as error:
+            error.message = f"the deletion has started, but its progress is unknown: {error.message}"
+            error.outcome = Outcome.UNKNOWN
+            raise
+
+
+def _back_off(
+    operations: Operations, attempts: Attempts, failure: Failure, endpoint: int, *, retry: bool
+) -> Steps[None]:
+    """Waits before the next attempt. Raises if `retry` is false or there is no time left."""
+    if failure.broken:
+        operations.endpoints.broke(endpoint)
+    address = operations.endpoints.addresses[endpoint]
+    delay = attempts.failed(failure, address, operations.clock(), operations.jitter(), retry=retry)
+    if delay is None:
+        raise attempts.error()
+    yield Sleep(delay)

@@ -1,0 +1,54 @@
+"""Turns a fork that gRPC can't survive into an error instead of a segmentation fault.
+
+gRPC prepares itself for a fork only if no other thread is inside it. Otherwise, even a new channel can crash
+the child process. gRPC doesn't report which case occurred, so this module looks at the threads itself.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+import time
+
+from kindred.errors import ForkError
+
+# The thread that monitors a new connection lingers for 0.2 seconds after the connection is ready.
+_IDLE_WITHIN_S = 0.5
+
+_used = False
+_busy_at_fork = False
+_unusable = False
+
+
+def before_connecting() -> None:
+    """Raises if gRPC is unusable in this process."""
+    global _used
+    if _unusable:
+        raise ForkError
+    _used = True
+
+
+def _is_busy() -> bool:
+    frames = sys._current_frames()
+    del frames[threading.get_ident()]
+    if any(frame.f_globals.get("__name__") == "grpc._channel" for frame in frames.values()):
+        return True
+    # The polling thread of grpc.aio runs compiled code, so it has no frame of its own.
+    return any(thread.name.endswith("(_poll_wrapper)") for thread in threading.enumerate())
+
+
+def _before_fork() -> None:
+    global _busy_at_fork
+    deadline = time.monotonic() + _IDLE_WITHIN_S
+    while (_busy_at_fork := _used and _is_busy()) and time.monotonic() < deadline:
+        time.sleep(0.01)
+
+
+def _in_child() -> None:
+    global _unusable
+    _unusable = _unusable or _busy_at_fork
+
+
+if hasattr(os, "register_at_fork"):  # Windows has no fork.
+    os.register_at_fork(before=_before_fork, after_in_child=_in_child)

@@ -1,0 +1,83 @@
+"""The results of `batch_write`, which is sent whether or not they are read."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import AsyncIterator, Generator, Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+from kindred._asyncio import Connections
+from kindred._batch import Batch, BatchItem
+from kindred._channels import log
+from kindred.errors import BatchError, KindredError
+from kindred.values import PutResult
+
+# The event loop holds only weak references to its tasks.
+_in_flight: set[asyncio.Task[BatchResults]] = set()
+
+
+class BatchResults(Iterator[BatchItem[PutResult]]):
+    """The results of a finished batch. Call `results`, or iterate to handle each item's failure yourself.
+
+    If you do neither, any failures are logged to the ``kindred`` logger.
+    """
+
+    def __init__(self, items: Iterable[BatchItem[PutResult]]) -> None:
+        self._unread: deque[BatchItem[PutResult]] = deque()
+        self._items = sorted(items, key=lambda item: item.index)
+        self._unread.extend(self._items)
+
+    def results(self) -> list[PutResult]:
+        """Returns the results in the order of the mutations. Raises `BatchError` if any of them failed."""
+        self._unread.clear()
+        results = [item.result for item in self._items]
+        if any(isinstance(result, KindredError) for result in results):
+            raise BatchError(results)
+        return [result for result in results if isinstance(result, PutResult)]
+
+    def __next__(self) -> BatchItem[PutResult]:
+        if not self._unread:
+            raise StopIteration
+        return self._unread.popleft()
+
+    def __del__(self) -> None:
+        if any(isinstance(item.result, KindredError) for item in self._unread):
+            error = BatchError([item.result for item in self._items])
+            log.error("The results of a Kindred batch were never read: %s", error)
+
+
+class AsyncBatchResults(AsyncIterator[BatchItem[PutResult]]):
+    """A batch in flight. Await it, or use ``async for`` to handle each item's failure yourself.
+
+    Awaiting it returns the results in the order of the mutations, and raises `BatchError` if any of them
+    failed. If you do neither, any failures are logged.
+    """
+
+    def __init__(self, connections: Connections, batch: Batch[PutResult]) -> None:
+        self._connections = connections
+        self._batch = batch
+        self._task: asyncio.Task[BatchResults] | None = None
+        # Outside an event loop, the batch can't be sent until it is awaited.
+        with suppress(RuntimeError):
+            self._sent()
+
+    def __await__(self) -> Generator[Any, None, list[PutResult]]:
+        return (yield from self._sent().__await__()).results()
+
+    async def __anext__(self) -> BatchItem[PutResult]:
+        for item in await self._sent():
+            return item
+        raise StopAsyncIteration
+
+    def _sent(self) -> asyncio.Task[BatchResults]:
+        if self._task is None:
+            self._task = asyncio.get_running_loop().create_task(_send(self._connections, self._batch))
+            _in_flight.add(self._task)
+            self._task.add_done_callback(_in_flight.discard)
+        return self._task
+
+
+async def _send(connections: Connections, batch: Batch[PutResult]) -> BatchResults:
+    return BatchResults([item async for item in connections.run_batch(batch)])

@@ -1,0 +1,105 @@
+"""Typed buckets, bucket creation and watches that stay open."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import AsyncIterator
+from concurrent.futures import Future
+from contextlib import suppress
+from datetime import timedelta
+from typing import Any
+
+import kindred
+from testee import codec
+from testee.awaiting import awaited, listed
+from testee.codec import Json
+
+_readers: set[asyncio.Task[None]] = set()
+
+
+async def ensure(client: Any, request: Json) -> Json:
+    settings: Json = {}
+    if "conflictPolicy" in request:
+        settings["conflict_policy"] = kindred.ConflictPolicy[request["conflictPolicy"]]
+    if "defaultTtlMs" in request:
+        settings["default_ttl"] = timedelta(milliseconds=int(request["defaultTtlMs"]))
+    return {"created": await awaited(client.ensure_bucket(request["bucket"], **settings))}
+
+
+async def typed(client: Any, request: Json) -> Json:
+    resolver = _union if request.get("resolver") == "union" else None
+    bucket = client.bucket(request.get("bucket", ""), list[str], resolver=resolver)
+    key, prefix = (_text(request.get(name, "")) for name in ("key", "prefix"))
+    match request["method"]:
+        case "get":
+            return {"value": await awaited(bucket.get(key))}
+        case "getMany":
+            return {"values": await awaited(bucket.get_many(map(_text, request["keys"])))}
+        case "put":
+            await awaited(bucket.put(key, request["value"], **codec.expiry(request)))
+            return {}
+        case "delete":
+            await awaited(bucket.delete(key))
+            return {}
+        case "update":
+            return {
+                "value": await awaited(bucket.update(key, lambda items: [*(items or []), request["add"]]))
+            }
+        case "list":
+            entries = await listed(bucket.list(prefix))
+            return {"entries": [{"key": codec.from_bytes(k.encode()), "value": v} for k, v in entries]}
+        case "deletePrefix":
+            return {"deleted": await awaited(bucket.delete_prefix(prefix))}
+    raise ValueError(f"unknown method {request['method']}")
+
+
+async def hold_watches(client: Any, request: Json) -> Json:
+    """Returns when every watch has delivered its first event. Each one is read until the client closes."""
+    prefix = codec.to_bytes(request["prefix"])
+    started: list[Future[None]] = []
+    for number in range(request["count"]):
+        watch = client.watch(request.get("bucket", ""), key=prefix + str(number).encode())
+        started.append(Future())
+        if isinstance(watch, kindred.AsyncWatch):
+            _readers.add(asyncio.create_task(_read_async(aiter(watch), started[-1])))
+        else:
+            threading.Thread(target=_read, args=(watch, started[-1]), daemon=True).start()
+    for future in started:
+        await awaited(
+            asyncio.wrap_future(future) if isinstance(client, kindred.AsyncClient) else future.result()
+        )
+    return {}
+
+
+def _read(watch: kindred.Watch, started: Future[None]) -> None:
+    events = iter(watch)
+    try:
+        next(events)
+    except kindred.KindredError as error:
+        started.set_exception(error)
+        return
+    started.set_result(None)
+    with suppress(kindred.KindredError):  # Closing the client ends the watch with an error.
+        for _ in events:
+            pass
+
+
+async def _read_async(events: AsyncIterator[kindred.WatchEvent], started: Future[None]) -> None:
+    try:
+        await anext(events)
+    except kindred.KindredError as error:
+        started.set_exception(error)
+        return
+    started.set_result(None)
+    with suppress(kindred.KindredError):
+        async for _ in events:
+            pass
+
+
+def _text(encoded: str) -> str:
+    return codec.to_bytes(encoded).decode()
+
+
+def _union(siblings: list[list[str]]) -> list[str]:
+    return sorted({item for items in siblings for item in items})
