@@ -1,9 +1,9 @@
 // Claims a unique name, and uses a lock so that only one process works at a time.
-// Needs a linearizable bucket: npm start -- --set 'buckets=[{name: locks, conflict_policy: linearizable}]'
 import { Client } from 'kindred-db-client';
 
 const local = ['127.0.0.1:7400', '127.0.0.1:7401', '127.0.0.1:7402'];
 const client = new Client(process.argv.length > 2 ? process.argv.slice(2) : local);
+await client.ensureBucket('locks', { conflictPolicy: 'LINEARIZABLE' });
 
 // Only one client can claim the name.
 for (const person of ['Ann', 'Ben']) {
@@ -14,7 +14,7 @@ for (const person of ['Ann', 'Ben']) {
 
 // This write fails if another client has written the key since the read.
 const read = await client.get('locks', 'name/captain');
-const passed = await client.compareAndSet('locks', 'name/captain', { revision: read.revision ?? 0 }, 'Ben');
+const passed = await client.compareAndSet('locks', 'name/captain', { revision: read.revision }, 'Ben');
 console.log('transferred:', passed.applied);
 
 // A lock is held until it is released, or expires 10 seconds after its holder dies. To elect a leader, hold a lock indefinitely.

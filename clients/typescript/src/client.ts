@@ -65,6 +65,7 @@ import {
   scanValues,
 } from './scan.ts';
 import { Session, type SessionOptions } from './session.ts';
+import { StartQueue } from './start-queue.ts';
 import { type Topology, topologyOf, watchTopology } from './topology.ts';
 import { type UpdateFunction, type UpdateOptions, type UpdateResult, updateKey } from './update.ts';
 import { parseUrl } from './url.ts';
@@ -136,7 +137,12 @@ export class Client {
     });
     const hasDefaults = [read, write].flatMap(Object.values).some((value) => value !== undefined);
     this.#requests = new Requests(read, write, new LinearizableBuckets(this.#attempts, hasDefaults));
-    this.#streamCalls = { endpoints: this.#endpoints, attempts: this.#attempts, requests: this.#requests };
+    this.#streamCalls = {
+      endpoints: this.#endpoints,
+      attempts: this.#attempts,
+      requests: this.#requests,
+      watchQueue: new StartQueue(),
+    };
     this.#routing = new Routing(this.#endpoints, this.#attempts);
     this.#isRoutedDirectly = options.directRouting ?? false;
     this.#resolvers = new Map(Object.entries(options.resolvers ?? {}));

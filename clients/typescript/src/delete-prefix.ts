@@ -114,11 +114,12 @@ class Deletion {
           { signal: this.#signal, attempts: 1 },
         );
       } catch (error) {
-        if (!(error instanceof KindredError) || error.outcome !== 'NOT_APPLIED') throw error;
+        if (!(error instanceof KindredError) || !isNotStarted(error)) throw error;
         // A node runs one deletion at a time, so wait for the current one.
         const isBusy = error.reason === 'OPERATION_RUNNING';
         const isTransient = error.code === 'UNAVAILABLE' || error.reason === 'NODE_OVERLOADED';
-        if (!isBusy && !(isTransient && ++failures < this.#budget.attempts)) throw error;
+        if (!isBusy && !(isTransient && ++failures < this.#budget.attempts))
+          throw new KindredError(error.message, { ...error, outcome: 'NOT_APPLIED' }, { cause: error.cause });
       }
       await this.#pause(backoffMs(round, Math.random()));
     }
@@ -149,6 +150,13 @@ class Deletion {
 }
 
 const ABORTED = 10;
+
+/** A node doesn't report a write outcome for StartDelete, but it validates the request before it starts anything. */
+function isNotStarted({ outcome, detail, code }: KindredError): boolean {
+  return (
+    outcome === 'NOT_APPLIED' || (detail !== undefined && code !== 'INTERNAL' && code !== 'DEADLINE_EXCEEDED')
+  );
+}
 
 function operationOf({ operation }: { readonly operation?: LongRunning | undefined }): LongRunning {
   if (operation === undefined) throw new MalformedResponse('the response has no operation');

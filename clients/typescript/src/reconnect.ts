@@ -10,6 +10,8 @@ import { pause } from './waiting.ts';
 export interface ResumableStream<Message, Failure> {
   /** Connects within `connectMs`, yields the messages of one call, and returns why the call ended. */
   open(connectMs: number): AsyncGenerator<Message, Failure, undefined>;
+  /** Resolves when the stream may start or resume. The wait doesn't count toward the timeout. */
+  queue?(): Promise<void>;
   /** Returns the minimum delay before the next call, or undefined if the failure is permanent. */
   retryAfterMs(failure: Failure): number | undefined;
 }
@@ -27,6 +29,7 @@ export async function* reconnecting<Message, Failure>(
   signal: AbortSignal,
 ): AsyncGenerator<Message, { readonly failure: Failure; readonly failures: number }, undefined> {
   let failures = 0;
+  await stream.queue?.();
   let giveUpMs = performance.now() + timeoutMs;
   for (;;) {
     let failure!: Failure;
@@ -39,9 +42,12 @@ export async function* reconnecting<Message, Failure>(
       failures = 0;
       yield message;
     }
-    if (failures === 0) giveUpMs = performance.now() + timeoutMs;
-    failures += 1;
     const atLeastMs = stream.retryAfterMs(failure);
+    if (failures === 0 && atLeastMs !== undefined) {
+      await stream.queue?.();
+      giveUpMs = performance.now() + timeoutMs;
+    }
+    failures += 1;
     const waitMs = backoffMs(failures, Math.random(), atLeastMs);
     if (atLeastMs === undefined || performance.now() + waitMs >= giveUpMs) return { failure, failures };
     await pause(waitMs, signal);

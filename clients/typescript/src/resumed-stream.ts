@@ -20,6 +20,7 @@ import {
 import type { CallOptions } from './options.ts';
 import { reconnecting } from './reconnect.ts';
 import type { Requests } from './requests.ts';
+import type { StartQueue } from './start-queue.ts';
 import type { StreamStubs } from './stream-connections.ts';
 import { startTimer } from './waiting.ts';
 
@@ -27,6 +28,7 @@ export interface StreamCalls {
   readonly endpoints: Endpoints;
   readonly attempts: Attempts;
   readonly requests: Requests;
+  readonly watchQueue: StartQueue;
 }
 
 /** Options for a scan or watch. */
@@ -47,6 +49,7 @@ export async function* resumedStream<Message>(
   { endpoints, attempts }: StreamCalls,
   options: StreamOptions,
   open: (stubs: StreamStubs, call: StubCall) => AsyncIterable<Message>,
+  startQueue?: StartQueue,
 ): AsyncGenerator<Message, never, undefined> {
   const { timeoutMs = attempts.defaults.timeoutMs } = options;
   const left = new AbortController();
@@ -57,6 +60,7 @@ export async function* resumedStream<Message>(
   ]);
   let last: Endpoint | undefined;
   let hasDelivered = false;
+  let leaveQueue: (() => void) | undefined;
   /** The endpoints that were tried since the last message. */
   let tried = new Set<Endpoint>();
 
@@ -78,7 +82,10 @@ export async function* resumedStream<Message>(
       const started = attempts.call(signal);
       call = started;
       for await (const message of endpoint.streams.open(signal, (stubs) => open(stubs, started))) {
-        if (!hasDelivered) tried = new Set([endpoint]);
+        if (!hasDelivered) {
+          tried = new Set([endpoint]);
+          leaveQueue?.();
+        }
         hasDelivered = true;
         yield message;
       }
@@ -92,6 +99,10 @@ export async function* resumedStream<Message>(
 
   const stream = {
     open: callOnce,
+    queue: async (): Promise<void> => {
+      leaveQueue?.();
+      leaveQueue = await startQueue?.enter(signal);
+    },
     retryAfterMs: (failure: Failure): number | undefined => {
       if (!isRetryable(failure) && !isExpiredStream(failure, hasDelivered)) return undefined;
       // The delay that a full node requests doesn't apply to other nodes.
@@ -103,6 +114,7 @@ export async function* resumedStream<Message>(
     const { failure, failures } = yield* reconnecting(stream, timeoutMs, signal);
     throw errorOf(failure, { isWrite: false, requestId: undefined, attempts: failures, isUncertain: false });
   } finally {
+    leaveQueue?.();
     left.abort();
   }
 }

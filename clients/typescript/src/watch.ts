@@ -96,8 +96,11 @@ export class Watch implements AsyncIterable<WatchEvent> {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent, void, undefined> {
-    const messages = resumedStream(this.#calls, this.#options, ({ watch }, call) =>
-      watch.watch(this.#request, call),
+    const messages = resumedStream(
+      this.#calls,
+      this.#options,
+      ({ watch }, call) => watch.watch(this.#request, call),
+      this.#calls.watchQueue,
     );
     for await (const { gap, changes, synced, resumeToken, completeUntil } of messages) {
       if (gap) yield { kind: 'gap' };

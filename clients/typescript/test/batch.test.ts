@@ -193,3 +193,48 @@ test('a failed call throws after yielding the results that arrived', async () =>
   expect(taken).toBe(1);
   expect(error).toMatchObject({ code: 'UNAVAILABLE', outcome: 'NONE', attempts: 1 });
 });
+
+const writes = keys.map((key) => ({ kind: 'put', ...key, value: 'v' }) as const);
+
+test('a batch write is sent even if its results are never read', async () => {
+  let received = 0;
+  const responses = await node({
+    batchWrite: async function* ({ mutations }) {
+      received = mutations.length;
+      for (const index of mutations.keys())
+        yield { index, status: undefined, result: { $case: 'put', value: stored() } };
+    },
+  });
+  void clientOf([responses]).batchWrite(writes);
+  await expect.poll(() => received).toBe(3);
+});
+
+test('an awaited batch returns its results in order', async () => {
+  const reversed = await node({
+    batchGet: async function* () {
+      for (const index of [2, 1, 0]) yield { index, status: undefined, result: found(String(index)) };
+    },
+  });
+  const results = await clientOf([reversed]).batchGet(keys);
+  expect(results.map(({ answer }) => answer.state === 'found' && answer.value.text())).toEqual([
+    '0',
+    '1',
+    '2',
+  ]);
+});
+
+test('an awaited batch throws if any item has failed or has no response', async () => {
+  const partial = await node({
+    batchWrite: async function* () {
+      yield { index: 1, status: draining, result: undefined };
+      yield { index: 0, status: undefined, result: { $case: 'put', value: stored() } };
+    },
+  });
+  const batch = clientOf([partial]).batchWrite(writes, { attempts: 1 });
+  expect(await failureOf(Promise.resolve(batch))).toMatchObject({
+    name: 'BatchError',
+    message: expect.stringContaining('2 of 3 batch items failed; item 1'),
+    outcome: 'UNKNOWN',
+    results: [{ kind: 'ok' }, { error: { outcome: 'NOT_APPLIED' } }, { error: { outcome: 'UNKNOWN' } }],
+  });
+});

@@ -12,6 +12,8 @@ const examples: Readonly<Record<string, RegExp>> = {
   // Siblings are sorted by dot, and replica IDs are random.
   'cart.js':
     /^two carts: \[ '\["milk","(eggs|bread)"\]', '\["milk","(eggs|bread)"\]' \]\none cart: \["bread","eggs","milk","tea"\]\n$/,
+  'quickstart.js': /^\{ name: 'Ann', city: 'Oslo' \}\nvisits: 1n\n$/,
+  'everyday.ts': /^\{ name: 'Ann' \}\n\[ undefined, \{ name: 'Ann' \} \]\n$/,
   'bulk-load.ts': /^2000 rows written, 0 failed\n$/,
   'errors.ts':
     /^nothing was written: BUCKET_UNKNOWN\norder 17: applied\nAbortError: the operation was cancelled\n$/,
@@ -173,16 +175,17 @@ describe('a cluster of three nodes', () => {
     test(`example: ${file}`, async () => {
       const path = fileURLToPath(new URL(`../examples/${file}`, import.meta.url));
       const args = ['--conditions=@kindred/source', path, ...endpoints];
-      const { stdout } = await promisify(execFile)(process.execPath, args);
+      const env = { ...process.env, KINDRED_ENDPOINT: `kindred://${endpoints.join(',')}` };
+      const { stdout } = await promisify(execFile)(process.execPath, args, { env });
       expect(stdout).toMatch(examples[file] ?? 'the expected output of this example');
     });
   }
 
-  test('the README matches examples/cart.js', () => {
-    const [readme, program] = ['../README.md', '../examples/cart.js'].map((file) =>
+  test.each(['quickstart.js', 'everyday.ts'])('the README contains examples/%s', (name) => {
+    const [readme, program] = ['../README.md', `../examples/${name}`].map((file) =>
       readFileSync(new URL(file, import.meta.url), 'utf8'),
     );
-    expect(readme).toContain(`\`\`\`js\n${program}\`\`\`\n`);
+    expect(readme).toContain(`\`\`\`${name.slice(-2)}\n${program}\`\`\`\n`);
   });
 });
 

@@ -105,6 +105,11 @@ export class FakeNode {
     return new FakeNode(`127.0.0.1:${address.port}`, server, relay, sockets);
   }
 
+  /** The number of open sockets. Each connection has two. */
+  get sockets(): number {
+    return this.#sockets.size;
+  }
+
   /** Breaks all connections. New ones are accepted. */
   cut(): void {
     for (const socket of this.#sockets) socket.resetAndDestroy();
