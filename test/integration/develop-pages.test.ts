@@ -8,7 +8,7 @@
  */
 
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { delimiter, dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
 import { PageExamples } from '../support/docs/page-examples.ts';
@@ -49,7 +49,9 @@ function samplesOf(name: string, text: string): Sample[] {
 
 function programStep({ file, line, output }: Sample): TranscriptStep[] {
   if (output === undefined) return [];
-  const command = `"${process.execPath}" --conditions=@kindred/source "$PROJECT/${file}"`;
+  // The test server's executable runs the first Node.js on the PATH.
+  const variables = `KINDRED_BIN="${root}/bin/kindred.js" PATH="${dirname(process.execPath)}:$PATH"`;
+  const command = `${variables} "${process.execPath}" --conditions=@kindred/source "$PROJECT/${file}"`;
   return [{ prompt: 'shell', command, expected: output, line }];
 }
 

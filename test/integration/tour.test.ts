@@ -1,5 +1,5 @@
 /**
- * Runs the examples of the README, "Get started" and "Concepts" against one `kindred dev` cluster, and compares their output with the pages.
+ * Runs the examples of the READMEs, "Get started" and "Concepts" against one `kindred dev` cluster, and compares their output with the pages.
  * Only the ports differ, and programs use the client's source instead of an installed package. The grpcurl examples are skipped if grpcurl
  * is not on the PATH.
  *
@@ -25,6 +25,7 @@ const pages = [
   'docs/concepts/consistency.md',
   'docs/concepts/bucket-types.md',
   'README.md',
+  'clients/README.md',
   'docs/get-started/quickstart.md',
   'docs/get-started/first-application.md',
 ].map((file) => ({ file, text: readFileSync(join(root, file), 'utf8') }));
