@@ -82,7 +82,7 @@ const createAttemptsMax = 10
 
 // EnsureBucket creates a bucket if it doesn't exist. Any number of processes can call it concurrently. When it returns,
 // the bucket is usable through every endpoint that is up. created is true if the cluster confirmed that this call
-// created the bucket.
+// created the bucket. Calls that race with identical settings may all get that confirmation, so don't use it as a lock.
 //
 // EnsureBucket never changes an existing bucket. It fails with [codes.FailedPrecondition] if the bucket's settings
 // differ from the nonzero fields of settings. Creating a bucket requires the administer permission.

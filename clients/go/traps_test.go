@@ -3,6 +3,8 @@ package kindred
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -156,11 +158,21 @@ func TestContextFromAnotherLanguage(t *testing.T) {
 }
 
 func TestHTTPPortIsExplained(t *testing.T) {
-	// Like a node's HTTP port, this handler responds to the HTTP/2 preface in HTTP/1.1.
-	web := httptest.NewServer(http.NotFoundHandler())
-	defer web.Close()
-	address := web.Listener.Addr().String()
-	wantConnectFailure(t, []string{address}, WithAttempts(20), address+": .*HTTP port")
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	// Like a node's HTTP port, this server responds to the HTTP/2 preface in HTTP/1.1.
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			io.WriteString(conn, "HTTP/1.1 400 Bad Request\r\n\r\n")
+			io.Copy(io.Discard, conn)
+			conn.Close()
+		}
+	}()
+	address := listener.Addr().String()
+	wantConnectFailure(t, []string{address}, WithAttempts(4), address+": .*HTTP port")
 }
 
 func TestProxySizeLimitIsExplained(t *testing.T) {
