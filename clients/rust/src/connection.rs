@@ -1,8 +1,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -31,6 +33,9 @@ const RECONNECT_MAX: Duration = Duration::from_secs(5);
 /// A connection that stays up this long is considered healthy. When a healthy connection closes, the client reconnects
 /// without backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+const PROBE_WITHIN: Duration = Duration::from_secs(1);
+const HTTP_PORT: &str = "the port serves HTTP/1 instead of gRPC, so it may be the node's HTTP port: use its client port (7400 by default)";
 
 /// Supplies the client's token for each call.
 pub(crate) type TokenSource = Arc<dyn Fn() -> String + Send + Sync>;
@@ -143,8 +148,15 @@ impl Endpoint {
         authorization: Authorization,
     ) {
         let mut backoff = Backoff::new(RECONNECT_MIN, RECONNECT_MAX);
+        let mut has_broken = false;
         loop {
-            match target.connect().await {
+            // tonic connects without waiting for the server's handshake, and its errors don't reveal a wrong protocol.
+            let connected = if has_broken && serves_http1(&target).await {
+                Err(HTTP_PORT.to_owned())
+            } else {
+                target.connect().await.map_err(|error| innermost(&error))
+            };
+            match connected {
                 Ok(channel) => {
                     let connected_at = Instant::now();
                     self.update(|state| {
@@ -154,15 +166,16 @@ impl Endpoint {
                         state.last_failure = None;
                     });
                     self.broken.notified().await;
+                    has_broken = true;
                     if connected_at.elapsed() >= STABLE_AFTER {
                         backoff.reset();
                         continue;
                     }
                     // An endpoint that accepts connections and quickly closes them is treated as down.
                 }
-                Err(error) => self.update(|state| {
+                Err(cause) => self.update(|state| {
                     state.failures += 1;
-                    state.last_failure = Some(innermost(&error));
+                    state.last_failure = Some(cause);
                 }),
             }
             let next = Instant::now() + backoff.next_delay();
@@ -214,6 +227,23 @@ impl Endpoint {
         // No code can panic partway through updating the state, so it is safe to ignore a poisoned mutex.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Returns true if a plaintext endpoint responds to the HTTP/2 preface in HTTP/1.
+async fn serves_http1(target: &tonic::transport::Endpoint) -> bool {
+    let uri = target.uri();
+    let (Some("http"), Some(address)) = (uri.scheme_str(), uri.authority()) else {
+        return false;
+    };
+    let mut response = [0; 6];
+    let probe = async {
+        let mut socket = TcpStream::connect(address.as_str()).await?;
+        socket
+            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+            .await?;
+        socket.read_exact(&mut response).await
+    };
+    matches!(timeout(PROBE_WITHIN, probe).await, Ok(Ok(_))) && response == *b"HTTP/1"
 }
 
 pub(crate) fn innermost(error: &tonic::transport::Error) -> String {

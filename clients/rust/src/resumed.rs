@@ -170,11 +170,16 @@ async fn follow<R: Resumable>(
             Ok(connection) => {
                 let connection = inner.endpoints.least_busy(&failed).unwrap_or(connection);
                 let mut has_moved = false;
+                let opened_at = Instant::now();
                 match forward(&mut request, &connection, &messages, &mut has_moved).await {
                     Ok(()) => return,
                     Err(failure) => {
                         if has_moved || reader.missed(attempts.deadline()) {
                             attempts = fresh_attempts();
+                        } else if failure.reason() == ErrorReason::NodeOverloaded {
+                            // When thousands of streams start together, they wait in the node's queue. That wait must
+                            // not use up the time for retries.
+                            attempts.extend_deadline(opened_at.elapsed());
                         }
                         if has_moved {
                             failed.clear();

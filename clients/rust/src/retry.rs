@@ -78,6 +78,10 @@ impl Attempts {
         self.budget.deadline
     }
 
+    pub(crate) fn extend_deadline(&mut self, by: Duration) {
+        self.budget.deadline += by;
+    }
+
     pub(crate) fn made(&self) -> u32 {
         self.made
     }

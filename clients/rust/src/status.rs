@@ -92,7 +92,7 @@ pub(crate) fn innermost(status: &Status) -> String {
     }
 }
 
-/// Explains a failure that comes from something other than a node's client port.
+/// Explains a failure that comes from a proxy.
 pub(crate) fn hint(status: &Status) -> Option<&'static str> {
     let cause = innermost(status);
     // tonic reports the HTTP status in one of two messages, depending on whether the response has a body.
@@ -100,11 +100,9 @@ pub(crate) fn hint(status: &Status) -> Option<&'static str> {
         Some(
             "a proxy limits the size of requests, and counts a whole pipeline as one request; in nginx, set client_max_body_size 0",
         )
-    } else if cause.contains("frame with invalid size") {
-        // The start of an HTTP/1 response looks like the header of an oversized HTTP/2 frame.
-        Some(
-            "the port doesn't serve gRPC and may be the node's HTTP port; use its client port (7400 by default)",
-        )
+    } else if cause.contains("stream error received: unexpected internal error") {
+        // nginx resets the stream instead if it has already sent the response headers.
+        Some("if this was a pipeline through nginx, it may have exceeded client_max_body_size")
     } else {
         None
     }
@@ -139,8 +137,9 @@ mod tests {
 
     /// These messages are copied from tonic.
     #[test]
-    fn a_413_names_the_proxy_setting() {
+    fn a_size_limit_names_the_proxy_setting() {
         for message in [
+            "stream error received: unexpected internal error encountered",
             "grpc-status header missing, mapped from HTTP status code 413",
             "protocol error: received message with invalid compression flag: 60 (valid flags are 0 and 1) while receiving response with status: 413 Payload Too Large",
         ] {

@@ -287,28 +287,16 @@ async fn an_http_port_gets_a_hint() {
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         for mut socket in listener.incoming().flatten() {
-            std::thread::spawn(move || {
-                // Respond only after the request has arrived, so that the request is what fails.
-                let (mut received, mut buffer) = (Vec::new(), [0; 1024]);
-                while !received.windows(6).any(|bytes| bytes == b"needle") {
-                    match socket.read(&mut buffer) {
-                        Ok(count) if count > 0 => received.extend(&buffer[..count]),
-                        _ => return,
-                    }
-                }
-                socket
-                    .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
-                    .unwrap();
-                let _ = socket.read_to_end(&mut received);
-            });
+            // The client may already have closed the connection.
+            let _ = socket.read(&mut [0; 1024]);
+            let _ = socket.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
         }
     });
     let client = Client::builder([address])
-        .attempts(1)
         .timeout(HANG)
         .connect()
         .await
         .unwrap();
-    let error = client.get("default", "needle").await.unwrap_err();
+    let error = client.get("default", "key").await.unwrap_err();
     assert!(error.message().contains("HTTP port"), "{error}");
 }

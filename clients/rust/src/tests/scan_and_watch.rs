@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use tonic::{Code, Status};
 
-use super::node::{Node, failure};
+use super::node::{Node, detail, failure, failure_with};
 use super::{OpResult, client_of, found};
 use crate::proto::{self, ErrorReason, ScanResponse, WatchResponse, WriteOutcome, get_response};
 use crate::{Client, ConsistencyLevel, Error, GetResult, KeyState, ReadOptions, WatchEvent};
@@ -268,4 +268,42 @@ async fn a_stream_reopens_when_its_token_expires() {
     let error = results.next().await.unwrap().unwrap_err();
     assert_eq!(error.code(), Code::Unauthenticated);
     assert_eq!(node.scans.requests().len(), 3);
+}
+
+#[tokio::test]
+async fn watches_spread_evenly_and_avoid_a_full_node() {
+    let mut nodes = Vec::new();
+    for _ in 0..3 {
+        let node = silent().await;
+        node.watches.set_script(|_| {
+            vec![Ok(WatchResponse {
+                synced: true,
+                ..WatchResponse::default()
+            })]
+        });
+        nodes.push(node);
+    }
+    nodes[0].watches.set_script(|_| {
+        let mut full = detail(ErrorReason::NodeOverloaded, WriteOutcome::Unspecified);
+        // A watch that waited this long would exceed its timeout.
+        full.retry_after = Some(prost_types::Duration {
+            seconds: 3_600,
+            nanos: 0,
+        });
+        vec![Err(failure_with(Code::ResourceExhausted, &full))]
+    });
+    let client = client_of(&[&nodes[0], &nodes[1], &nodes[2]])
+        .connect()
+        .await
+        .unwrap();
+    let within = Duration::from_secs(60);
+    assert_eq!(client.inner.endpoints.reachable(within).await.len(), 3);
+    let mut watches = Vec::new();
+    for _ in 0..10 {
+        let mut events = client.watch("default").events();
+        assert_eq!(events.next().await.unwrap().unwrap(), WatchEvent::Synced);
+        watches.push(events);
+    }
+    assert_eq!(nodes[1].watches.requests().len(), 5);
+    assert_eq!(nodes[2].watches.requests().len(), 5);
 }
