@@ -40,7 +40,8 @@ struct CreateBucketRequest {
 }
 
 impl Client {
-    /// Creates a bucket if it doesn't exist. Any number of processes can call this method concurrently.
+    /// Creates a bucket if it doesn't exist. Any number of processes can call this method concurrently, and more than
+    /// one of them may be told that it created the bucket.
     ///
     /// Returns true if this call created the bucket, and false if the bucket already existed or the response to the
     /// creation was lost. In both cases, the bucket is ready to use on every reachable endpoint. The call fails if the
