@@ -5,7 +5,6 @@ import io.kindred.v1.KeyValueServiceGrpc;
 import io.kindred.v1.MergedValue;
 import io.kindred.v1.UpdateRequest;
 import io.kindred.v1.UpdateResponse;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Function;
 
@@ -136,7 +135,7 @@ public final class AsyncDataTypes {
         request,
         Requests::asRetry,
         key,
-        engine.newWrite(identified.requestId().orElseThrow()),
+        engine.newWrite(key, identified),
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
           return response;
@@ -161,7 +160,8 @@ public final class AsyncDataTypes {
     return engine.read(
         KeyValueServiceGrpc.getGetMethod(),
         Requests.get(key, how),
-        Optional.of(key),
+        key,
+        how,
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
           return extract.apply(field(Responses.merged(response)));

@@ -35,7 +35,7 @@ record AttemptFailure(
   static AttemptFailure ofCall(Status status, Metadata trailers, boolean sent, String endpoint) {
     return new AttemptFailure(
         status.getCode(),
-        Optional.ofNullable(status.getDescription()).orElse(status.getCode().name()),
+        describe(status),
         detail(status, trailers),
         sent,
         isConnectionBroken(status),
@@ -131,6 +131,14 @@ record AttemptFailure(
           : WriteOutcome.UNKNOWN;
     }
     return sent ? WriteOutcome.UNKNOWN : WriteOutcome.NOT_APPLIED;
+  }
+
+  private static String describe(Status status) {
+    String text = Optional.ofNullable(status.getDescription()).orElse(status.getCode().name());
+    return text.startsWith("HTTP status code 413")
+        ? "a proxy rejected the request as too large (HTTP status code 413): nginx counts a whole"
+            + " pipeline against client_max_body_size, so set that to 0"
+        : text;
   }
 
   private static Optional<ErrorDetail> detail(Status status, Metadata trailers) {

@@ -3,6 +3,7 @@ package io.kindred.client;
 import io.grpc.Status;
 import java.time.Duration;
 import java.util.Optional;
+import java.util.function.Predicate;
 
 /**
  * Tracks one logical operation across its attempts. Once any attempt has an unknown outcome, the
@@ -19,6 +20,11 @@ final class Attempts {
   private final long deadlineNanos;
   private int made;
   private boolean maybeApplied;
+
+  /** Recognizes a rejection of the client's default levels, if the operation uses them. */
+  private Predicate<AttemptFailure> rejectsDefaults = failure -> false;
+
+  private boolean omitsLevels;
 
   /**
    * The latest configuration error from any attempt. It is reported in preference to a later
@@ -45,6 +51,28 @@ final class Attempts {
 
   static Attempts ofWrite(RetryPolicy policy, Duration timeout, RequestId requestId) {
     return new Attempts(policy, true, true, Optional.of(requestId), deadline(timeout));
+  }
+
+  /** Returns the state of a write without a request ID, which is never sent twice. */
+  static Attempts ofSingleWrite(RetryPolicy policy, Duration timeout) {
+    return new Attempts(policy, true, false, Optional.empty(), deadline(timeout));
+  }
+
+  /** Records that the operation uses the client's default levels, and returns this object. */
+  Attempts inheriting(DefaultLevels levels, String bucket) {
+    omitsLevels = levels.isLinearizable(bucket);
+    rejectsDefaults = failure -> levels.learn(bucket, failure);
+    return this;
+  }
+
+  /** Returns true if the client's default levels don't apply to the operation's bucket. */
+  boolean omitsLevels() {
+    return omitsLevels;
+  }
+
+  /** Returns the request for the next attempt, without any levels that don't apply. */
+  <Q> Q applicable(Q request) {
+    return omitsLevels ? DefaultLevels.removeFrom(request) : request;
   }
 
   private static long deadline(Duration timeout) {
@@ -75,6 +103,12 @@ final class Attempts {
   /** Records a failed attempt and returns the delay before the retry, or empty to give up. */
   Optional<Duration> failed(AttemptFailure failure) {
     note(failure);
+    if (rejectsDefaults.test(failure) && !remaining().isZero()) {
+      // The caller didn't cause this rejection, so it doesn't count as an attempt.
+      made--;
+      omitsLevels = true;
+      return Optional.of(Duration.ZERO);
+    }
     return policy.nextAttempt(failure, retryable, made, remaining());
   }
 

@@ -1,12 +1,17 @@
 package io.kindred.client;
 
 import io.grpc.Context;
+import io.grpc.Status;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Supplier;
 
 /** Adapts asynchronous operations for the blocking API. */
 final class Blocking {
+
+  private static final long PAUSE_MILLIS_FIRST = 10;
+  private static final long PAUSE_MILLIS_MAX = 400;
 
   private Blocking() {}
 
@@ -35,6 +40,39 @@ final class Blocking {
         Thread.currentThread().interrupt();
       }
     }
+  }
+
+  /**
+   * Waits for a read that is already in flight. The caller must cancel it if this method throws.
+   */
+  static <T> T await(CompletableFuture<T> read) {
+    try {
+      return read.get();
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw cancelled(WriteOutcome.NONE);
+    } catch (ExecutionException e) {
+      throw thrownHere(e.getCause());
+    }
+  }
+
+  /**
+   * Waits between two polls, for a random time that grows with each round.
+   *
+   * @param outcome the write outcome to report if the thread is interrupted
+   */
+  static void pause(int round, WriteOutcome outcome) {
+    long millisMax = Math.min(PAUSE_MILLIS_MAX, PAUSE_MILLIS_FIRST << Math.min(round, 10));
+    try {
+      Thread.sleep(ThreadLocalRandom.current().nextLong(millisMax / 2, millisMax));
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+      throw cancelled(outcome);
+    }
+  }
+
+  private static KindredException cancelled(WriteOutcome outcome) {
+    return new KindredException("canceled by the caller", Status.Code.CANCELLED, outcome);
   }
 
   private static <T> CompletableFuture<T> begin(

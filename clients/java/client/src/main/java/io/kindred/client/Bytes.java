@@ -1,12 +1,15 @@
 package io.kindred.client;
 
 import com.google.protobuf.ByteString;
+import java.io.Serializable;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.Base64;
 
 /** An immutable byte sequence, used for keys and value data. */
-public final class Bytes {
+public final class Bytes implements Serializable {
+
+  private static final long serialVersionUID = 1L;
 
   /** The empty byte sequence. */
   public static final Bytes EMPTY = new Bytes(ByteString.EMPTY);

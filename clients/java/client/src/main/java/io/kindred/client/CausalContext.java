@@ -1,6 +1,7 @@
 package io.kindred.client;
 
 import com.google.protobuf.ByteString;
+import java.io.Serializable;
 import java.util.Base64;
 
 /**
@@ -12,7 +13,9 @@ import java.util.Base64;
  * You can store a context or send it to another process, but a context is valid only for the key
  * that it came from.
  */
-public final class CausalContext implements Causality {
+public final class CausalContext implements Causality, Serializable {
+
+  private static final long serialVersionUID = 1L;
 
   private final ByteString token;
 
@@ -33,12 +36,19 @@ public final class CausalContext implements Causality {
   /**
    * Restores a context from its string form.
    *
-   * @param base64 the result of {@link #toString()}
+   * @param base64 the result of {@link #toText()} or {@link #toString()}, or a context from the CLI
+   *     or another client
    * @return the context, which the server rejects if it is corrupt
-   * @throws IllegalArgumentException if the text is not base64
+   * @throws IllegalArgumentException if the text is empty or not base64
    */
   public static CausalContext parse(String base64) {
-    return new CausalContext(ByteString.copyFrom(Base64.getDecoder().decode(base64)));
+    if (base64.isEmpty()) {
+      // The server treats an empty context as no context, so the write would overwrite the key.
+      throw new IllegalArgumentException("a context must not be empty: pass the result of toText");
+    }
+    return new CausalContext(
+        ByteString.copyFrom(
+            Base64.getDecoder().decode(base64.replace('-', '+').replace('_', '/'))));
   }
 
   static CausalContext of(ByteString token) {
@@ -58,6 +68,15 @@ public final class CausalContext implements Causality {
     return token.toByteArray();
   }
 
+  /**
+   * Returns the text form that the CLI and the other clients use. It is safe in URLs and headers.
+   *
+   * @return the context in base64url without padding, for {@link #parse}
+   */
+  public String toText() {
+    return Base64.getUrlEncoder().withoutPadding().encodeToString(token.toByteArray());
+  }
+
   @Override
   public boolean equals(Object other) {
     return other instanceof CausalContext that && token.equals(that.token);
@@ -68,7 +87,7 @@ public final class CausalContext implements Causality {
     return token.hashCode();
   }
 
-  /** Returns the context in base64, the format that the {@code kindred} command uses. */
+  /** Returns the context in standard base64. For URLs and other clients, use {@link #toText()}. */
   @Override
   public String toString() {
     return Base64.getEncoder().encodeToString(token.toByteArray());

@@ -8,7 +8,8 @@ import java.util.Optional;
  * Thrown when an {@linkplain KindredClient#update update} can't resolve concurrent versions. This
  * happens if there is no resolver, if the update keeps losing races to other clients until it times
  * out, or if the resolver throws after the update's write was applied. In the last case, the
- * resolver's exception is the cause.
+ * resolver's exception is the cause. A {@link TypedBucket} also throws it if a read finds siblings
+ * and there is no resolver.
  */
 public final class ConflictException extends KindredException {
 

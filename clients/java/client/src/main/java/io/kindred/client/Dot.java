@@ -1,5 +1,7 @@
 package io.kindred.client;
 
+import java.io.Serializable;
+
 /**
  * The unique identifier of one write.
  *
@@ -8,7 +10,7 @@ package io.kindred.client;
  *     own writes
  * @param counter the sequence number of the write for this key, replica and epoch, starting at 1
  */
-public record Dot(long replica, long epoch, long counter) implements Comparable<Dot> {
+public record Dot(long replica, long epoch, long counter) implements Comparable<Dot>, Serializable {
 
   @Override
   public int compareTo(Dot other) {

@@ -5,6 +5,8 @@ import io.grpc.ManagedChannel;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /**
  * A node address and its channel. gRPC reconnects automatically, but its backoff grows to two
@@ -20,14 +22,20 @@ final class Endpoint {
 
   private final String address;
   private final ManagedChannel channel;
+  private final StreamConnections streams;
   private final ScheduledExecutorService timer;
 
   /** When the current connection attempt started. */
   private volatile long connectingNanos = System.nanoTime();
 
-  Endpoint(String address, ManagedChannel channel, ScheduledExecutorService timer) {
+  Endpoint(
+      String address,
+      ManagedChannel channel,
+      Supplier<ManagedChannel> connectStreams,
+      ScheduledExecutorService timer) {
     this.address = address;
     this.channel = channel;
+    this.streams = new StreamConnections(connectStreams, timer);
     this.timer = timer;
     watch(channel.getState(true));
   }
@@ -36,8 +44,19 @@ final class Endpoint {
     return address;
   }
 
+  /** Returns the channel for unary calls and batches. */
   ManagedChannel channel() {
     return channel;
+  }
+
+  StreamConnections streams() {
+    return streams;
+  }
+
+  /** Passes each of this endpoint's channels to a function that shuts it down. */
+  void close(Consumer<ManagedChannel> shutDown) {
+    shutDown.accept(channel);
+    streams.close(shutDown);
   }
 
   /** Returns the connection state, and starts connecting if the channel is idle. */

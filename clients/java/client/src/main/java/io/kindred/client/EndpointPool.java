@@ -3,6 +3,7 @@ package io.kindred.client;
 import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.Status;
+import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -10,10 +11,10 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.function.Function;
+import java.util.stream.Stream;
 
 /**
- * Holds a client's channels, one per address. Selects connected channels round-robin and skips
+ * Holds a client's endpoints, one per address. Selects connected endpoints round-robin and skips
  * broken ones as long as there is an alternative.
  */
 final class EndpointPool {
@@ -23,16 +24,13 @@ final class EndpointPool {
   /** The seeds and the nodes that direct routing has discovered. */
   private final Map<String, Endpoint> byAddress = new ConcurrentHashMap<>();
 
-  private final Function<String, ManagedChannel> connect;
+  private final Connector connector;
   private final ScheduledExecutorService timer;
   private final AtomicInteger cursor = new AtomicInteger();
   private volatile boolean closed;
 
-  EndpointPool(
-      List<String> addresses,
-      Function<String, ManagedChannel> connect,
-      ScheduledExecutorService timer) {
-    this.connect = connect;
+  EndpointPool(List<String> addresses, Connector connector, ScheduledExecutorService timer) {
+    this.connector = connector;
     this.timer = timer;
     this.seeds = addresses.stream().distinct().map(this::at).toList();
   }
@@ -40,7 +38,9 @@ final class EndpointPool {
   /** Returns the endpoint for an address, creating it if necessary. */
   Endpoint at(String address) {
     return byAddress.computeIfAbsent(
-        address, name -> new Endpoint(name, connect.apply(name), timer));
+        address,
+        name ->
+            new Endpoint(name, connector.forCalls(name), () -> connector.forStreams(name), timer));
   }
 
   /**
@@ -50,7 +50,7 @@ final class EndpointPool {
     for (Endpoint endpoint : byAddress.values()) {
       if (!addresses.contains(endpoint.address()) && !seeds.contains(endpoint)) {
         byAddress.remove(endpoint.address());
-        endpoint.channel().shutdown();
+        endpoint.close(ManagedChannel::shutdown);
       }
     }
   }
@@ -96,9 +96,30 @@ final class EndpointPool {
     return any != null ? any : last;
   }
 
+  /**
+   * Returns the usable seed with the fewest streams, because each node limits its watches. To keep
+   * the counts accurate, hold this object's lock until you have leased a connection.
+   *
+   * @param failed the endpoints to avoid
+   * @param last the previous attempt's endpoint, or null
+   */
+  Endpoint leastBusy(Set<Endpoint> failed, Endpoint last) {
+    Endpoint next = next(last);
+    long now = System.nanoTime();
+    // The first of equal elements wins, so ties are broken round-robin.
+    return Stream.concat(Stream.of(next), seeds.stream())
+        .filter(endpoint -> !failed.contains(endpoint) && endpoint.isUsable(now))
+        .min(Comparator.comparingInt(endpoint -> endpoint.streams().streams()))
+        .orElse(next);
+  }
+
+  List<Endpoint> all() {
+    return List.copyOf(byAddress.values());
+  }
+
   void close() {
     closed = true;
-    byAddress.values().forEach(endpoint -> endpoint.channel().shutdownNow());
+    byAddress.values().forEach(endpoint -> endpoint.close(ManagedChannel::shutdownNow));
     boolean interrupted = false;
     for (Endpoint endpoint : byAddress.values()) {
       try {

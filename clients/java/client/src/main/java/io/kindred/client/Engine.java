@@ -27,6 +27,7 @@ final class Engine {
   private final ScheduledExecutorService timer;
   private final DirectRouting routing;
   private final boolean routesDirectly;
+  private final DefaultLevels levels = new DefaultLevels();
 
   Engine(
       EndpointPool pool,
@@ -54,6 +55,10 @@ final class Engine {
     return pool;
   }
 
+  DefaultLevels levels() {
+    return levels;
+  }
+
   DirectRouting routing() {
     return routing;
   }
@@ -78,6 +83,20 @@ final class Engine {
     return Attempts.ofWrite(policy, timeoutNow(), requestId);
   }
 
+  Attempts newRead(Key key, ReadOptions options) {
+    return options.isInherited() ? newRead().inheriting(levels, key.place().bucket()) : newRead();
+  }
+
+  /** Returns the retry state of a write whose options have a request ID. */
+  Attempts newWrite(Key key, WriteOptions options) {
+    Attempts attempts = newWrite(options.requestId().orElseThrow());
+    return options.isInherited() ? attempts.inheriting(levels, key.place().bucket()) : attempts;
+  }
+
+  Attempts newSingleWrite() {
+    return Attempts.ofSingleWrite(policy, timeoutNow());
+  }
+
   /** Returns the client's timeout, capped by the deadline of the caller's gRPC context. */
   Duration timeoutNow() {
     Deadline deadline = Context.current().getDeadline();
@@ -98,6 +117,36 @@ final class Engine {
     return new UnaryOperation<>(
             this, method, request, UnaryOperator.identity(), key, newRead(), decode)
         .start();
+  }
+
+  <Q, R, T> CompletableFuture<T> read(
+      MethodDescriptor<Q, R> method,
+      Q request,
+      Key key,
+      ReadOptions options,
+      Function<R, T> decode) {
+    return new UnaryOperation<>(
+            this,
+            method,
+            request,
+            UnaryOperator.identity(),
+            Optional.of(key),
+            newRead(key, options),
+            decode)
+        .start();
+  }
+
+  /** Reads from one particular node. */
+  <Q, R> CompletableFuture<R> readFrom(Endpoint node, MethodDescriptor<Q, R> method, Q request) {
+    return new UnaryOperation<Q, R, R>(
+            this,
+            method,
+            request,
+            UnaryOperator.identity(),
+            Optional.empty(),
+            newRead(),
+            Function.identity())
+        .startAt(node);
   }
 
   /**

@@ -1,9 +1,5 @@
 package io.kindred.client;
 
-import io.kindred.v1.BatchGetRequest;
-import io.kindred.v1.BatchGetResponse;
-import io.kindred.v1.BatchWriteRequest;
-import io.kindred.v1.BatchWriteResponse;
 import io.kindred.v1.GetWriteOutcomeRequest;
 import io.kindred.v1.KeyValueServiceGrpc;
 import java.util.ArrayList;
@@ -40,8 +36,8 @@ public final class KindredAsyncClient implements AutoCloseable {
       WriteOptions defaultWrite,
       Map<String, Resolver> resolvers) {
     this.engine = engine;
-    this.defaultRead = defaultRead;
-    this.defaultWrite = defaultWrite;
+    this.defaultRead = defaultRead.asInherited();
+    this.defaultWrite = defaultWrite.asInherited();
     this.resolvers = Map.copyOf(resolvers);
   }
 
@@ -79,7 +75,8 @@ public final class KindredAsyncClient implements AutoCloseable {
     return engine.read(
         KeyValueServiceGrpc.getGetMethod(),
         Requests.get(key, options),
-        Optional.of(key),
+        key,
+        options,
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
           return Responses.get(response);
@@ -125,7 +122,7 @@ public final class KindredAsyncClient implements AutoCloseable {
         Requests.put(key, value, options, write),
         Requests::asRetry,
         key,
-        engine.newWrite(write.requestId().orElseThrow()),
+        engine.newWrite(key, write),
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
           return Responses.put(response);
@@ -168,7 +165,7 @@ public final class KindredAsyncClient implements AutoCloseable {
         Requests.delete(key, options, write),
         Requests::asRetry,
         key,
-        engine.newWrite(write.requestId().orElseThrow()),
+        engine.newWrite(key, write),
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
           return Responses.delete(response);
@@ -201,7 +198,7 @@ public final class KindredAsyncClient implements AutoCloseable {
         Requests.touch(key, expiry, options, write),
         Requests::asRetry,
         key,
-        engine.newWrite(write.requestId().orElseThrow()),
+        engine.newWrite(key, write),
         Responses::touch);
   }
 
@@ -233,7 +230,8 @@ public final class KindredAsyncClient implements AutoCloseable {
             .setRequestId(requestId.toByteString())
             .setOptions(Requests.read(options))
             .build(),
-        Optional.of(key),
+        key,
+        options,
         Responses::writeState);
   }
 
@@ -270,24 +268,7 @@ public final class KindredAsyncClient implements AutoCloseable {
    */
   public CompletableFuture<Void> batchGet(
       List<Key> keys, ReadOptions options, Consumer<? super BatchItem<GetResult>> onItem) {
-    List<io.kindred.v1.Key> names = keys.stream().map(Requests::key).toList();
-    io.kindred.v1.ReadOptions read = Requests.read(options);
-    BatchOperation.Kind<BatchGetRequest, BatchGetResponse, GetResult> kind =
-        new BatchOperation.Kind<>(
-            KeyValueServiceGrpc.getBatchGetMethod(),
-            open ->
-                BatchGetRequest.newBuilder()
-                    .addAllKeys(open.stream().map(names::get).toList())
-                    .setOptions(read)
-                    .build(),
-            BatchGetResponse::getIndex,
-            item ->
-                item.hasStatus()
-                    ? Optional.of(item.getStatus())
-                    : Responses.typeMismatch(item.getResult()),
-            item -> Responses.get(item.getResult()));
-    List<Attempts> items = keys.stream().map(key -> engine.newRead()).toList();
-    return new BatchOperation<>(engine, kind, engine.newRead(), items, onItem).start();
+    return Batches.get(engine, keys, options, onItem);
   }
 
   /**
@@ -330,50 +311,7 @@ public final class KindredAsyncClient implements AutoCloseable {
       List<Mutation> mutations,
       WriteOptions options,
       Consumer<? super BatchItem<WriteResult>> onItem) {
-    // Give each item an explicit request ID, the same one that the server would derive from the
-    // batch ID and the item's position. A retry resends only the pending items, so their positions
-    // change. Explicit IDs ensure that each item is still applied only once.
-    WriteOptions batch = options.identified();
-    RequestId batchId = batch.requestId().orElseThrow();
-    List<io.kindred.v1.Mutation> messages = new ArrayList<>();
-    List<Attempts> items = new ArrayList<>();
-    for (Mutation mutation : mutations) {
-      WriteOptions write = mutation.write().orElse(batch.anonymous());
-      RequestId id = write.requestId().orElse(batchId.ofItem(items.size()));
-      boolean generated = write.requestId().isEmpty() && batch.isGenerated();
-      WriteOptions.Builder named = write.toBuilder();
-      messages.add(
-          message(mutation, (generated ? named.generated(id) : named.requestId(id)).build()));
-      items.add(engine.newWrite(id));
-    }
-    BatchOperation.Kind<BatchWriteRequest, BatchWriteResponse, WriteResult> kind =
-        new BatchOperation.Kind<>(
-            KeyValueServiceGrpc.getBatchWriteMethod(),
-            open ->
-                BatchWriteRequest.newBuilder()
-                    .addAllMutations(
-                        open.stream()
-                            .map(
-                                i ->
-                                    items.get(i).maybeApplied()
-                                        ? Requests.asRetry(messages.get(i))
-                                        : messages.get(i))
-                            .toList())
-                    .build(),
-            BatchWriteResponse::getIndex,
-            item -> item.hasStatus() ? Optional.of(item.getStatus()) : Optional.empty(),
-            item ->
-                item.hasPut() ? Responses.put(item.getPut()) : Responses.delete(item.getDelete()));
-    return new BatchOperation<>(engine, kind, engine.newWrite(batchId), items, onItem).start();
-  }
-
-  private static io.kindred.v1.Mutation message(Mutation mutation, WriteOptions write) {
-    io.kindred.v1.Mutation.Builder message = io.kindred.v1.Mutation.newBuilder();
-    if (mutation instanceof Mutation.Put put) {
-      return message.setPut(Requests.put(put.key(), put.value(), put.options(), write)).build();
-    }
-    Mutation.Delete delete = (Mutation.Delete) mutation;
-    return message.setDelete(Requests.delete(delete.key(), delete.options(), write)).build();
+    return Batches.write(engine, mutations, options, onItem);
   }
 
   /**
@@ -424,8 +362,7 @@ public final class KindredAsyncClient implements AutoCloseable {
 
   CompletableFuture<UpdateResult> update(
       Key key, Update.Step step, UpdateOptions options, Optional<CausalContext> seen) {
-    Optional<Resolver> resolver =
-        options.resolver().or(() -> Optional.ofNullable(resolvers.get(key.place().bucket())));
+    Optional<Resolver> resolver = options.resolver().or(() -> resolver(key));
     return new UpdateOperation(this, engine, key, step, options, resolver, seen).start();
   }
 
@@ -553,6 +490,11 @@ public final class KindredAsyncClient implements AutoCloseable {
    */
   public CompletableFuture<KeyLocation> locate(Key key) {
     return engine.routing().placement(key.place().bucket()).thenApply(table -> table.locate(key));
+  }
+
+  /** Returns the resolver that is registered for a key's bucket. */
+  Optional<Resolver> resolver(Key key) {
+    return Optional.ofNullable(resolvers.get(key.place().bucket()));
   }
 
   ReadOptions defaultRead() {

@@ -2,14 +2,14 @@ package io.kindred.client;
 
 import io.kindred.v1.WatchRequest;
 import java.util.List;
+import java.util.Optional;
 import java.util.function.Consumer;
 
 /**
  * A blocking client for a Kindred cluster.
  *
  * <pre>{@code
- * try (KindredClient client =
- *     KindredClient.builder().endpoints("127.0.0.1:7400", "127.0.0.1:7401").build()) {
+ * try (KindredClient client = KindredClient.connect("kindred://127.0.0.1:7400,127.0.0.1:7401")) {
  *   Key cart = Key.of("default", "cart");
  *   client.put(cart, Value.of("milk"));
  *   GetResult result = client.get(cart);
@@ -37,6 +37,76 @@ public final class KindredClient implements AutoCloseable {
    */
   public static KindredClientBuilder builder() {
     return new KindredClientBuilder();
+  }
+
+  /**
+   * Creates a client with the default options and starts connecting.
+   *
+   * @param url the nodes, such as {@code kindred://a:7400,b:7400}; see {@link
+   *     KindredClientBuilder#url}
+   * @return the client, which the caller must close
+   */
+  public static KindredClient connect(String url) {
+    return builder().url(url).build();
+  }
+
+  /**
+   * Creates a client from the {@linkplain KindredClientBuilder#fromEnv() environment variables}
+   * that the CLI reads.
+   *
+   * @return the client, which the caller must close
+   */
+  public static KindredClient fromEnv() {
+    return builder().fromEnv().build();
+  }
+
+  /**
+   * Returns a typed view of a bucket whose values are JSON.
+   *
+   * @param <T> the value type
+   * @param name an existing bucket, or {@code bucket/group}
+   * @param type a record or another class; for a generic type, pass a {@link ValueCodec} instead
+   * @return the typed bucket
+   */
+  public <T> TypedBucket<T> bucket(String name, Class<T> type) {
+    return bucket(name, ValueCodec.json(type));
+  }
+
+  /**
+   * Returns a typed view of a bucket.
+   *
+   * @param <T> the value type
+   * @param name an existing bucket, or {@code bucket/group}
+   * @param codec converts the values
+   * @return the typed bucket
+   */
+  public <T> TypedBucket<T> bucket(String name, ValueCodec<T> codec) {
+    return new TypedBucket<>(this, name, codec, Optional.empty());
+  }
+
+  /**
+   * Creates a bucket with the default settings unless it exists.
+   *
+   * @param name the bucket's name
+   * @return true if this call is known to have created the bucket
+   * @throws KindredException if the operation fails
+   */
+  public boolean ensureBucket(String name) {
+    return ensureBucket(name, BucketSettings.DEFAULT);
+  }
+
+  /**
+   * Creates a bucket unless it exists. Many processes can call this method concurrently. When it
+   * returns, the bucket is usable through every reachable endpoint.
+   *
+   * @param name the bucket's name
+   * @param settings the required settings
+   * @return true if this call is known to have created the bucket
+   * @throws KindredException with the code FAILED_PRECONDITION if the bucket exists with a
+   *     different value for one of the settings
+   */
+  public boolean ensureBucket(String name, BucketSettings settings) {
+    return new BucketCreation(async.engine(), name, settings).run();
   }
 
   /**
@@ -273,6 +343,20 @@ public final class KindredClient implements AutoCloseable {
       WriteOptions options,
       Consumer<? super BatchItem<WriteResult>> onItem) {
     Blocking.call(() -> async.batchWrite(mutations, options, onItem));
+  }
+
+  /**
+   * Writes multiple keys, and throws an exception if any write fails. Use this method instead of
+   * {@link #batchWrite(List)} if you don't check each item.
+   *
+   * @param mutations at most 1,000 mutations and 4 MiB in total, applied independently and in any
+   *     order
+   * @return one result per mutation, in request order
+   * @throws KindredException the error of the first failed mutation. Its outcome describes only
+   *     that mutation, and the others may have been applied.
+   */
+  public List<WriteResult> writeAll(List<Mutation> mutations) {
+    return batchWrite(mutations).stream().map(BatchItem::orThrow).toList();
   }
 
   /**

@@ -1,13 +1,9 @@
 package io.kindred.client;
 
 import io.grpc.ChannelCredentials;
-import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
-import io.grpc.ManagedChannel;
 import io.grpc.ManagedChannelBuilder;
 import io.grpc.TlsChannelCredentials;
-import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
-import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
 import java.io.IOException;
 import java.nio.file.Path;
 import java.time.Duration;
@@ -23,7 +19,6 @@ import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import java.util.function.Supplier;
@@ -33,27 +28,22 @@ public final class KindredClientBuilder {
 
   private static final Duration DEFAULT_TIMEOUT = Duration.ofSeconds(5);
   private static final int DEFAULT_ATTEMPTS = 4;
-
-  /** A record can be 8 MiB, and concurrent writes can temporarily make it larger. */
-  private static final int MESSAGE_BYTES_MAX = 16 << 20;
-
-  private static final int CONNECT_MILLIS_MAX = 2_000;
-  private static final long KEEPALIVE_SECONDS = 10;
-  private static final long KEEPALIVE_TIMEOUT_SECONDS = 5;
   private static final AtomicInteger CLIENTS = new AtomicInteger();
 
   private final List<String> endpoints = new ArrayList<>();
   private final Map<String, Resolver> resolvers = new HashMap<>();
   private Duration timeout = DEFAULT_TIMEOUT;
   private int attempts = DEFAULT_ATTEMPTS;
-  private ChannelCredentials credentials = InsecureChannelCredentials.create();
+  private Optional<ChannelCredentials> credentials = Optional.empty();
   private Optional<Supplier<String>> token = Optional.empty();
   private ReadOptions defaultRead = ReadOptions.DEFAULT;
   private WriteOptions defaultWrite = WriteOptions.DEFAULT;
   private boolean directRouting;
   private Optional<Executor> executor = Optional.empty();
-  private Function<String, ManagedChannelBuilder<?>> channels =
-      address -> connectingSoon(Grpc.newChannelBuilder(address, credentials));
+  private Optional<Function<String, ManagedChannelBuilder<?>>> channels = Optional.empty();
+  private Optional<Environment> environment = Optional.empty();
+  private boolean requiresTls;
+  private boolean allowPlaintextToken;
 
   KindredClientBuilder() {}
 
@@ -74,7 +64,47 @@ public final class KindredClientBuilder {
    * @return this builder
    */
   public KindredClientBuilder endpoints(Collection<String> addresses) {
-    endpoints.addAll(addresses);
+    for (String address : addresses) {
+      // Any other entry goes to gRPC unchanged, because it may be a target such as dns:///host.
+      if (address.matches("(?is)\\s*(kindreds?://.*|[^/]*,.*)")) {
+        url(address);
+      } else {
+        endpoints.add(address);
+      }
+    }
+    return this;
+  }
+
+  /**
+   * Adds the cluster nodes that one string lists.
+   *
+   * @param url {@code kindred://a:7400,b:7400}, {@code kindreds://a,b} for TLS, or {@code
+   *     a:7400,b:7400}. In a URL, the port defaults to 7400. TLS trusts the JVM's certificate
+   *     authorities unless you call {@link #tls(Path)}.
+   * @return this builder
+   * @throws IllegalArgumentException if the string has another form
+   */
+  public KindredClientBuilder url(String url) {
+    ClusterUrl parsed = ClusterUrl.parse(url);
+    endpoints.addAll(parsed.endpoints());
+    requiresTls |= parsed.tls();
+    return this;
+  }
+
+  /**
+   * Takes the endpoints, TLS files and token from the environment, unless you set them on this
+   * builder. The variables are the same as the CLI's: {@code KINDRED_ENDPOINT} (default: {@code
+   * 127.0.0.1:7400}), {@code KINDRED_CA}, {@code KINDRED_CERT}, {@code KINDRED_KEY} and {@code
+   * KINDRED_TOKEN}.
+   *
+   * @return this builder
+   */
+  public KindredClientBuilder fromEnv() {
+    return fromEnv(System.getenv());
+  }
+
+  KindredClientBuilder fromEnv(Map<String, String> variables) {
+    environment = Optional.of(new Environment(variables));
     return this;
   }
 
@@ -143,7 +173,7 @@ public final class KindredClientBuilder {
    * @return this builder
    */
   public KindredClientBuilder credentials(ChannelCredentials channelCredentials) {
-    credentials = channelCredentials;
+    credentials = Optional.of(channelCredentials);
     return this;
   }
 
@@ -160,7 +190,19 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Sets the read options for operations that don't specify any.
+   * Turns off the warning that the client logs if it sends a token to another host without TLS.
+   *
+   * @param allowed true if the network is secured in another way, such as by a service mesh
+   * @return this builder
+   */
+  public KindredClientBuilder allowPlaintextToken(boolean allowed) {
+    allowPlaintextToken = allowed;
+    return this;
+  }
+
+  /**
+   * Sets the read options for operations that don't specify any. Their levels don't apply to
+   * linearizable buckets.
    *
    * @param options the options, which override the bucket's defaults
    * @return this builder
@@ -171,7 +213,8 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Sets the write options for operations that don't specify any.
+   * Sets the write options for operations that don't specify any. Their levels don't apply to
+   * linearizable buckets.
    *
    * @param options the options, which override the bucket's defaults; must not have a request ID
    * @return this builder
@@ -222,7 +265,7 @@ public final class KindredClientBuilder {
 
   /** Lets tests override how channels are created. */
   KindredClientBuilder channels(Function<String, ManagedChannelBuilder<?>> factory) {
-    channels = factory;
+    channels = Optional.of(factory);
     return this;
   }
 
@@ -230,7 +273,7 @@ public final class KindredClientBuilder {
    * Creates a blocking client and starts connecting.
    *
    * @return the client, which the caller must close
-   * @throws IllegalArgumentException if there is no endpoint
+   * @throws IllegalArgumentException if there is no endpoint, or an environment variable is invalid
    */
   public KindredClient build() {
     return buildAsync().blocking();
@@ -240,12 +283,20 @@ public final class KindredClientBuilder {
    * Creates an asynchronous client and starts connecting.
    *
    * @return the client, which the caller must close
-   * @throws IllegalArgumentException if there is no endpoint
+   * @throws IllegalArgumentException if there is no endpoint, or an environment variable is invalid
    */
   public KindredAsyncClient buildAsync() {
-    if (endpoints.isEmpty()) {
+    if (endpoints.isEmpty() && environment.isEmpty()) {
       throw new IllegalArgumentException("a client needs at least one endpoint");
     }
+    ClusterUrl url =
+        endpoints.isEmpty() ? environment.get().url() : new ClusterUrl(endpoints, requiresTls);
+    ChannelCredentials security = chooseCredentials(url.tls());
+    Optional<Supplier<String>> bearer = token.or(() -> environment.flatMap(Environment::token));
+    boolean warns =
+        bearer.isPresent()
+            && security instanceof InsecureChannelCredentials
+            && !allowPlaintextToken;
     String name = "kindred-client-" + CLIENTS.incrementAndGet();
     Optional<ExecutorService> owned =
         executor.isPresent()
@@ -255,32 +306,28 @@ public final class KindredClientBuilder {
     ScheduledThreadPoolExecutor timer =
         new ScheduledThreadPoolExecutor(1, daemons(name + "-timer"));
     timer.setRemoveOnCancelPolicy(true);
-    EndpointPool pool = new EndpointPool(endpoints, address -> connect(address, callbacks), timer);
+    Connector connector =
+        new Connector(
+            channels.orElse(address -> Connector.overNetwork(address, security)),
+            bearer,
+            warns,
+            callbacks);
+    EndpointPool pool = new EndpointPool(url.endpoints(), connector, timer);
     RetryPolicy policy = new RetryPolicy(attempts, () -> ThreadLocalRandom.current().nextDouble());
     Engine engine = new Engine(pool, policy, timeout, callbacks, owned, timer, directRouting);
     return new KindredAsyncClient(engine, defaultRead, defaultWrite, resolvers);
   }
 
-  private ManagedChannel connect(String address, Executor callbacks) {
-    ManagedChannelBuilder<?> channel =
-        channels
-            .apply(address)
-            // The client does its own retries, because gRPC can't tell which failures are safe to
-            // retry.
-            .disableRetry()
-            .executor(callbacks)
-            .maxInboundMessageSize(MESSAGE_BYTES_MAX)
-            .keepAliveTime(KEEPALIVE_SECONDS, TimeUnit.SECONDS)
-            .keepAliveTimeout(KEEPALIVE_TIMEOUT_SECONDS, TimeUnit.SECONDS);
-    token.ifPresent(source -> channel.intercept(new BearerToken(source)));
-    return channel.build();
-  }
-
-  /** Shortens the connect timeout, because the 20 s default exceeds the operation timeout. */
-  private static ManagedChannelBuilder<?> connectingSoon(ManagedChannelBuilder<?> channel) {
-    return channel instanceof NettyChannelBuilder netty
-        ? netty.withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, CONNECT_MILLIS_MAX)
-        : channel;
+  private ChannelCredentials chooseCredentials(boolean tls) {
+    ChannelCredentials chosen =
+        credentials
+            .or(() -> environment.flatMap(Environment::tls))
+            .orElseGet(tls ? TlsChannelCredentials::create : InsecureChannelCredentials::create);
+    if (tls && chosen instanceof InsecureChannelCredentials) {
+      throw new IllegalArgumentException(
+          "kindreds:// requires TLS: remove the plaintext credentials, or use kindred://");
+    }
+    return chosen;
   }
 
   private static ThreadFactory daemons(String name) {

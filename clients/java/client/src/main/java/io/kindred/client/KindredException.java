@@ -10,6 +10,9 @@ import java.util.Optional;
  *
  * <p>The client has already retried transient failures, so the exception describes the last
  * attempt.
+ *
+ * <p>The exception is serializable. Its causes keep their messages and stack traces, but not their
+ * classes.
  */
 public class KindredException extends RuntimeException {
 
@@ -38,6 +41,16 @@ public class KindredException extends RuntimeException {
     this.requestId = requestId;
     this.attempts = attempts;
     this.endpoint = endpoint;
+  }
+
+  /** Creates an exception for a failure that the client detected itself. */
+  KindredException(String message, Status.Code code, WriteOutcome outcome) {
+    this(message, code, outcome, Optional.empty(), Optional.empty(), 1, "", null);
+  }
+
+  /** Subclasses inherit this method, so it must not be private. */
+  Object writeReplace() {
+    return SerializedException.of(this);
   }
 
   /**
@@ -74,7 +87,7 @@ public class KindredException extends RuntimeException {
    * @return the detail, or empty for a connection or client-side failure
    */
   public Optional<ErrorDetail> detail() {
-    // Transient fields are null after deserialization.
+    // Transient fields are null in an exception that release 0.2.0 serialized.
     return detail == null ? Optional.empty() : detail;
   }
 

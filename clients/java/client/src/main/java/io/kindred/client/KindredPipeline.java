@@ -13,6 +13,7 @@ import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * Multiplexes many operations over one stream per node, for the highest throughput. Responses
@@ -90,7 +91,7 @@ public final class KindredPipeline implements AutoCloseable {
     return submit(
         key,
         Operation.newBuilder().setGet(Requests.get(key, options)),
-        Optional.empty(),
+        () -> engine.newRead(key, options),
         result -> {
           engine.observe(key, result.getGet().getReport().getTopologyEpoch());
           return Responses.get(result.getGet());
@@ -121,7 +122,7 @@ public final class KindredPipeline implements AutoCloseable {
     return submit(
         key,
         Operation.newBuilder().setPut(Requests.put(key, value, options, write)),
-        write.requestId(),
+        () -> engine.newWrite(key, write),
         result -> {
           engine.observe(key, result.getPut().getReport().getTopologyEpoch());
           return Responses.put(result.getPut());
@@ -150,7 +151,7 @@ public final class KindredPipeline implements AutoCloseable {
     return submit(
         key,
         Operation.newBuilder().setDelete(Requests.delete(key, options, write)),
-        write.requestId(),
+        () -> engine.newWrite(key, write),
         result -> {
           engine.observe(key, result.getDelete().getReport().getTopologyEpoch());
           return Responses.delete(result.getDelete());
@@ -181,7 +182,7 @@ public final class KindredPipeline implements AutoCloseable {
     return submit(
         key,
         Operation.newBuilder().setTouch(Requests.touch(key, expiry, options, write)),
-        write.requestId(),
+        () -> engine.newWrite(key, write),
         result -> Responses.touch(result.getTouch()));
   }
 
@@ -210,10 +211,10 @@ public final class KindredPipeline implements AutoCloseable {
   private <T> CompletableFuture<T> submit(
       Key key,
       Operation.Builder message,
-      Optional<RequestId> requestId,
+      Supplier<Attempts> newAttempts,
       Function<OperationResult, T> decode) {
-    acquire(requestId);
-    Attempts attempts = requestId.map(engine::newWrite).orElseGet(engine::newRead);
+    acquire(newAttempts);
+    Attempts attempts = newAttempts.get();
     PipelinedOperation<T> operation =
         new PipelinedOperation<>(key, message, attempts, decode, this::left);
     if (operation.bytes() > OPERATION_BYTES_MAX) {
@@ -232,12 +233,12 @@ public final class KindredPipeline implements AutoCloseable {
     return operation;
   }
 
-  private void acquire(Optional<RequestId> requestId) {
+  private void acquire(Supplier<Attempts> newAttempts) {
     try {
       permits.acquire();
     } catch (InterruptedException e) {
       Thread.currentThread().interrupt();
-      throw requestId.map(engine::newWrite).orElseGet(engine::newRead).cancelled(false, "");
+      throw newAttempts.get().cancelled(false, "");
     }
     if (closed) {
       permits.release();

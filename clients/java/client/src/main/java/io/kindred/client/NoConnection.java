@@ -25,6 +25,12 @@ record NoConnection(String text, boolean misconfiguration) {
 
   /** Returns empty if the status is not a recognized connection failure. */
   static Optional<NoConnection> of(Status status) {
+    // Netty prints the first five bytes of the response, and these spell "HTTP/".
+    if (String.valueOf(status.getCause()).endsWith("first 5 bytes: 485454502f")) {
+      return misconfiguration(
+          "the port speaks HTTP/1.1 instead of gRPC, so it may be the node's HTTP port: use the"
+              + " client port, which is 7400 by default");
+    }
     if (status.getCode() != Status.Code.UNAVAILABLE) {
       return Optional.empty();
     }

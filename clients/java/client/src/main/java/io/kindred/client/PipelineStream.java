@@ -43,6 +43,7 @@ final class PipelineStream {
   }
 
   private final Endpoint endpoint;
+  private final StreamConnections.Lease lease;
   private final Executor executor;
   private final Owner owner;
   private final SentTracer tracer = new SentTracer();
@@ -64,12 +65,14 @@ final class PipelineStream {
    */
   private volatile boolean leaving;
 
-  PipelineStream(Endpoint endpoint, Executor executor, Owner owner) {
+  private PipelineStream(
+      Endpoint endpoint, StreamConnections.Lease lease, Executor executor, Owner owner) {
     this.endpoint = endpoint;
     this.executor = executor;
     this.owner = owner;
+    this.lease = lease;
     this.call =
-        endpoint
+        lease
             .channel()
             .newCall(
                 KeyValueServiceGrpc.getPipelineMethod(),
@@ -80,12 +83,16 @@ final class PipelineStream {
 
   /** Opens a stream in the root context, so that it outlives the first caller's context. */
   static PipelineStream open(Endpoint endpoint, Executor executor, Owner owner) {
+    StreamConnections.Lease lease = endpoint.streams().lease();
     Context previous = Context.ROOT.attach();
     try {
-      PipelineStream stream = new PipelineStream(endpoint, executor, owner);
+      PipelineStream stream = new PipelineStream(endpoint, lease, executor, owner);
       stream.call.start(stream.new Results(), new Metadata());
       stream.call.request(RESPONSES_AHEAD);
       return stream;
+    } catch (RuntimeException e) {
+      lease.release();
+      throw e;
     } finally {
       Context.ROOT.detach(previous);
     }
@@ -224,6 +231,7 @@ final class PipelineStream {
 
     @Override
     public void onClose(Status status, Metadata trailers) {
+      lease.release();
       Status failed =
           status.isOk()
               ? Status.UNAVAILABLE.withDescription("the server ended the pipeline")

@@ -67,11 +67,12 @@ final class PipelinedOperation<T> extends CompletableFuture<T> {
     if (attempts.maybeApplied()) {
       Requests.markRetry(message);
     }
-    return message
-        .setId(id)
-        // The server rejects a zero timeout, so send one nanosecond, which expires immediately.
-        .setTimeout(Requests.duration(remaining.isZero() ? Duration.ofNanos(1) : remaining))
-        .build();
+    return attempts.applicable(
+        message
+            .setId(id)
+            // The server rejects a zero timeout, so send one nanosecond, which expires immediately.
+            .setTimeout(Requests.duration(remaining.isZero() ? Duration.ofNanos(1) : remaining))
+            .build());
   }
 
   void succeed(OperationResult result) {

@@ -18,7 +18,11 @@ public final class ReadOptions {
   private final boolean omitData;
   private final List<Consistency> fallback;
 
+  /** True if these are the client's defaults rather than options that a call specified. */
+  private final boolean inherited;
+
   private ReadOptions(Builder builder) {
+    inherited = builder.inherited;
     consistency = builder.consistency;
     replicas = builder.replicas;
     minContext = builder.minContext;
@@ -53,6 +57,7 @@ public final class ReadOptions {
    */
   public Builder toBuilder() {
     Builder builder = new Builder();
+    builder.inherited = inherited;
     builder.consistency = consistency;
     builder.replicas = replicas;
     builder.minContext = minContext;
@@ -60,6 +65,25 @@ public final class ReadOptions {
     builder.omitData = omitData;
     builder.fallback = fallback;
     return builder;
+  }
+
+  /** Marks these options as a client's defaults. See {@link DefaultLevels}. */
+  ReadOptions asInherited() {
+    Builder builder = toBuilder();
+    // Other buckets reject LINEARIZABLE, and dropping that level would silently weaken the call.
+    builder.inherited = !equals(DEFAULT) && consistency.orElse(null) != Consistency.LINEARIZABLE;
+    return builder.inherited ? builder.build() : this;
+  }
+
+  boolean isInherited() {
+    return inherited;
+  }
+
+  /** Returns these options without the settings that hide siblings or data. */
+  ReadOptions withAllVersions() {
+    Builder builder = toBuilder().omitData(false);
+    builder.onConflict = Optional.empty();
+    return builder.build();
   }
 
   /**
@@ -125,6 +149,7 @@ public final class ReadOptions {
     private Optional<ConflictMode> onConflict = Optional.empty();
     private boolean omitData;
     private List<Consistency> fallback = List.of();
+    private boolean inherited;
 
     private Builder() {}
 

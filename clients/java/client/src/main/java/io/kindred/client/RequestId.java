@@ -1,6 +1,7 @@
 package io.kindred.client;
 
 import com.google.protobuf.ByteString;
+import java.io.Serializable;
 import java.nio.ByteBuffer;
 import java.security.SecureRandom;
 import java.util.HexFormat;
@@ -11,7 +12,9 @@ import java.util.HexFormat;
  * every write. Provide your own to retry a write after a restart or to check its {@linkplain
  * KindredClient#writeOutcome outcome}.
  */
-public final class RequestId {
+public final class RequestId implements Serializable {
+
+  private static final long serialVersionUID = 1L;
 
   private static final int SIZE = 16;
 

@@ -6,10 +6,13 @@ import io.grpc.Metadata;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import java.time.Duration;
+import java.util.HashSet;
 import java.util.Iterator;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Function;
+import java.util.function.Predicate;
 
 /**
  * A message stream that spans multiple calls, each resuming where the previous one was interrupted.
@@ -22,6 +25,7 @@ final class ResumedStream<R> {
 
   private final Engine engine;
   private final Function<ManagedChannel, Iterator<R>> open;
+  private final Predicate<AttemptFailure> corrects;
   private final Context caller = Context.current();
   private volatile Context.CancellableContext call = caller.withCancellation();
   private volatile boolean closed;
@@ -37,12 +41,20 @@ final class ResumedStream<R> {
   /** The failed attempts since the last message, or null if there are none. */
   private Attempts attempts;
 
+  /** The endpoints of those attempts. */
+  private final Set<Endpoint> failedAt = new HashSet<>();
+
   /**
    * Creates the stream without starting a call.
    *
    * @param open starts a call that resumes after the last message
+   * @param corrects returns true if it has changed the request so that the failure can't recur
    */
-  ResumedStream(Engine engine, Function<ManagedChannel, Iterator<R>> open) {
+  ResumedStream(
+      Engine engine,
+      Function<ManagedChannel, Iterator<R>> open,
+      Predicate<AttemptFailure> corrects) {
+    this.corrects = corrects;
     this.engine = engine;
     this.open = open;
   }
@@ -56,6 +68,7 @@ final class ResumedStream<R> {
         }
         if (messages.hasNext()) {
           attempts = null;
+          failedAt.clear();
           delivered = true;
           return Optional.of(messages.next());
         }
@@ -74,20 +87,25 @@ final class ResumedStream<R> {
 
   private void begin() {
     delivered = false;
+    StreamConnections.Lease lease;
     try {
-      endpoint = engine.choose(Optional.empty(), endpoint);
+      synchronized (engine.pool()) {
+        endpoint = engine.pool().leastBusy(failedAt, endpoint);
+        lease = endpoint.streams().lease();
+      }
     } catch (StatusRuntimeException e) {
       // The client is closed.
       throw attempted().finallyFailed(AttemptFailure.ofThrown(e, false, ""));
     }
     Context.CancellableContext next = caller.withCancellation();
+    next.addListener(ended -> lease.release(), Runnable::run);
     call = next;
     if (closed) {
       next.cancel(null);
     }
     Context previous = next.attach();
     try {
-      messages = open.apply(endpoint.channel());
+      messages = open.apply(lease.channel());
     } finally {
       next.detach(previous);
     }
@@ -100,11 +118,15 @@ final class ResumedStream<R> {
     if (closed) {
       return;
     }
+    failedAt.add(endpoint);
     Attempts made = attempted();
     if (caller.isCancelled() || Thread.currentThread().isInterrupted()) {
       throw made.cancelled(true, endpoint.address());
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, true, endpoint.address());
+    if (corrects.test(failure)) {
+      return;
+    }
     // A node ends a stream when the stream's access token expires. If the stream has delivered a
     // message, the token was initially valid, so reopen the stream with the client's current token.
     // If the token is rejected before the first message, the failure is permanent.

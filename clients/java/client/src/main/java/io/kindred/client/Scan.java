@@ -38,7 +38,11 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   private boolean done;
   private boolean atLimit;
 
-  private Scan(Engine engine, ScanRequest request, Function<ScanRow, T> item) {
+  /** True if the request has the client's default levels. See {@link DefaultLevels}. */
+  private boolean inherited;
+
+  private Scan(Engine engine, ScanRequest request, boolean inherited, Function<ScanRow, T> item) {
+    this.inherited = inherited;
     this.engine = engine;
     this.request = request;
     this.item = item;
@@ -56,7 +60,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
             .setContent(ScanRequest.Content.CONTENT_KEYS)
             .setOptions(Requests.read(read.build()))
             .build();
-    return new Scan<>(engine, request, row -> Responses.key(row.getKey()));
+    return new Scan<>(engine, request, defaults.isInherited(), row -> Responses.key(row.getKey()));
   }
 
   /**
@@ -69,7 +73,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
     if (keys < 1) {
       throw new IllegalArgumentException("limit must be at least 1, got " + keys);
     }
-    return new Scan<>(engine, request.toBuilder().setLimit(keys).build(), item);
+    return new Scan<>(engine, request.toBuilder().setLimit(keys).build(), inherited, item);
   }
 
   /**
@@ -79,7 +83,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
    * @return a new scan
    */
   public Scan<T> reversed() {
-    return new Scan<>(engine, request.toBuilder().setReverse(true).build(), item);
+    return new Scan<>(engine, request.toBuilder().setReverse(true).build(), inherited, item);
   }
 
   /**
@@ -89,7 +93,8 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
    * @return a new scan
    */
   public Scan<T> withRead(ReadOptions options) {
-    return new Scan<>(engine, request.toBuilder().setOptions(Requests.read(options)).build(), item);
+    return new Scan<>(
+        engine, request.toBuilder().setOptions(Requests.read(options)).build(), false, item);
   }
 
   /**
@@ -100,7 +105,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
    */
   public Scan<T> from(String resumeToken) {
     ScanRequest later = request.toBuilder().setResumeToken(ResumeToken.bytes(resumeToken)).build();
-    return new Scan<>(engine, later, item);
+    return new Scan<>(engine, later, inherited, item);
   }
 
   /**
@@ -112,6 +117,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
     return new Scan<>(
         engine,
         request.toBuilder().setContent(ScanRequest.Content.CONTENT_VERSIONS).build(),
+        inherited,
         row -> KeyState.of(row.getKey(), row.getResult()));
   }
 
@@ -124,7 +130,7 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
   public long count() {
     ScanRequest counting =
         request.toBuilder().setContent(ScanRequest.Content.CONTENT_COUNT).clearLimit().build();
-    try (Scan<T> count = new Scan<>(engine, counting, item)) {
+    try (Scan<T> count = new Scan<>(engine, counting, inherited, item)) {
       count.forEach(none -> {});
       return count.progress().keys();
     }
@@ -165,7 +171,17 @@ public final class Scan<T> extends ResumedIteration<ScanResponse, T> {
         engine,
         channel ->
             ClientCalls.blockingServerStreamingCall(
-                channel, KeyValueServiceGrpc.getScanMethod(), CallOptions.DEFAULT, request));
+                channel, KeyValueServiceGrpc.getScanMethod(), CallOptions.DEFAULT, request),
+        this::dropsDefaultLevels);
+  }
+
+  private boolean dropsDefaultLevels(AttemptFailure failure) {
+    boolean rejected = inherited && engine.levels().learn(request.getRange().getBucket(), failure);
+    if (rejected) {
+      inherited = false;
+      request = request.toBuilder().clearOptions().build();
+    }
+    return rejected;
   }
 
   @Override

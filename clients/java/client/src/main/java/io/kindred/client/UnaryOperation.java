@@ -33,6 +33,7 @@ final class UnaryOperation<Q, R, T> {
   private final Context context = Context.current();
   private final CompletableFuture<T> result = new CompletableFuture<>();
   private Endpoint endpoint;
+  private boolean pinned;
   private volatile ClientCall<Q, R> call;
 
   /**
@@ -55,6 +56,18 @@ final class UnaryOperation<Q, R, T> {
     this.key = key;
     this.attempts = attempts;
     this.decode = decode;
+  }
+
+  /** Returns the endpoint of the last attempt. */
+  Endpoint endpoint() {
+    return endpoint;
+  }
+
+  /** Starts the operation, and sends every attempt to the same node. */
+  CompletableFuture<T> startAt(Endpoint node) {
+    endpoint = node;
+    pinned = true;
+    return start();
   }
 
   CompletableFuture<T> start() {
@@ -87,7 +100,7 @@ final class UnaryOperation<Q, R, T> {
   }
 
   private void send(SentTracer tracer) {
-    endpoint = engine.choose(key, endpoint);
+    endpoint = pinned ? endpoint : engine.choose(key, endpoint);
     attempts.begin();
     CallOptions options =
         CallOptions.DEFAULT
@@ -102,7 +115,8 @@ final class UnaryOperation<Q, R, T> {
       return;
     }
     next.request(2);
-    next.sendMessage(attempts.maybeApplied() ? asRetry.apply(request) : request);
+    next.sendMessage(
+        attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request));
     next.halfClose();
   }
 

@@ -5,6 +5,7 @@ import io.grpc.Status;
 import io.kindred.client.GetResult.Conflict;
 import io.kindred.client.GetResult.Found;
 import java.time.Duration;
+import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
@@ -49,6 +50,7 @@ final class UpdateOperation {
   private volatile CompletableFuture<?> current = CompletableFuture.completedFuture(null);
 
   private final long deadlineNanos;
+  private boolean createsWithDefaultTtl;
   private int begun;
   private int resolved;
   private int races;
@@ -76,6 +78,12 @@ final class UpdateOperation {
     this.options = options;
     this.resolver = resolver;
     this.seen = seen;
+  }
+
+  /** Starts an update in which {@link Expiry.Keep} gives a new key the bucket's default TTL. */
+  CompletableFuture<UpdateResult> startWithDefaultTtl() {
+    createsWithDefaultTtl = true;
+    return start();
   }
 
   CompletableFuture<UpdateResult> start() {
@@ -126,10 +134,37 @@ final class UpdateOperation {
         update instanceof Update.Put put ? Optional.of(put.value()) : Optional.empty();
     WriteOptions write = options.write().orElse(client.defaultWrite());
     run(
-        () ->
-            store(next, state.context(), options.expiry(), begun == 1 ? write : write.anonymous()),
+        () -> store(next, state.context(), expiry(state), begun == 1 ? write : write.anonymous()),
         written -> written(next, written),
         error -> writeFailed(error, state));
+  }
+
+  private Optional<Expiry> expiry(GetResult state) {
+    if (!(options.expiry().orElse(null) instanceof Expiry.Keep)) {
+      return options.expiry();
+    }
+    return createsWithDefaultTtl && state instanceof GetResult.Absent
+        ? Optional.empty()
+        : Optional.of(kept(state));
+  }
+
+  /**
+   * Returns the latest expiration time that was read. The server can't keep the expiration of a
+   * value that has since expired or been replaced by another writer, so {@link Expiry.Keep} would
+   * make the key permanent. It is safe in a linearizable bucket, where such a write fails.
+   */
+  private static Expiry kept(GetResult state) {
+    List<Version> values =
+        state.versions().stream().filter(version -> !version.isDeletion()).toList();
+    if (state.revision().isPresent()
+        || values.stream().anyMatch(version -> version.expireTime().isEmpty())) {
+      return Expiry.keep();
+    }
+    return values.stream()
+        .flatMap(version -> version.expireTime().stream())
+        .max(Comparator.naturalOrder())
+        .map(Expiry::at)
+        .orElse(Expiry.keep());
   }
 
   /** Handles a failure to write the result of the caller's function. */
@@ -213,7 +248,7 @@ final class UpdateOperation {
     run(
         // Keep the stored expiration, because merging siblings must not extend the value's
         // lifetime.
-        () -> store(value, conflict.context(), Optional.of(Expiry.keep()), write),
+        () -> store(value, conflict.context(), Optional.of(kept(conflict)), write),
         next -> written(value, next),
         error -> {
           if (!LOST_RACE.contains(error.reason())) {

@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import java.io.Serializable;
 import java.util.Map;
 import java.util.Objects;
 
@@ -10,7 +11,8 @@ import java.util.Objects;
  * @param contentType the media type, such as {@code application/json}; may be empty
  * @param metadata at most 4 KiB of key-value pairs, which the server stores but never interprets
  */
-public record Value(Bytes data, String contentType, Map<String, String> metadata) {
+public record Value(Bytes data, String contentType, Map<String, String> metadata)
+    implements Serializable {
 
   public Value {
     Objects.requireNonNull(data, "data");

@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import java.io.Serializable;
 import java.util.List;
 
 /**
@@ -10,7 +11,7 @@ import java.util.List;
  *
  * @param entries at most one entry per replica and epoch; an entry (r, e, n) covers counters 1 to n
  */
-public record VectorClock(List<Dot> entries) {
+public record VectorClock(List<Dot> entries) implements Serializable {
 
   public VectorClock {
     entries = List.copyOf(entries);

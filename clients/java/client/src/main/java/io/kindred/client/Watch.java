@@ -94,7 +94,8 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
         engine,
         channel ->
             ClientCalls.blockingServerStreamingCall(
-                channel, WatchServiceGrpc.getWatchMethod(), CallOptions.DEFAULT, request));
+                channel, WatchServiceGrpc.getWatchMethod(), CallOptions.DEFAULT, request),
+        failure -> false);
   }
 
   @Override

@@ -19,7 +19,11 @@ public final class WriteOptions {
   /** True if the request ID was generated for this write, so it has never been sent before. */
   private final boolean generated;
 
+  /** True if these are the client's defaults rather than options that a call specified. */
+  private final boolean inherited;
+
   private WriteOptions(Builder builder) {
+    inherited = builder.inherited;
     consistency = builder.consistency;
     replicas = builder.replicas;
     handoff = builder.handoff;
@@ -54,6 +58,7 @@ public final class WriteOptions {
    */
   public Builder toBuilder() {
     Builder builder = new Builder();
+    builder.inherited = inherited;
     builder.consistency = consistency;
     builder.replicas = replicas;
     builder.handoff = handoff;
@@ -80,6 +85,18 @@ public final class WriteOptions {
     Builder builder = toBuilder();
     builder.requestId = Optional.empty();
     return builder.build();
+  }
+
+  /** Marks these options as a client's defaults. See {@link DefaultLevels}. */
+  WriteOptions asInherited() {
+    Builder builder = toBuilder();
+    // Other buckets reject LINEARIZABLE, and dropping that level would silently weaken the call.
+    builder.inherited = !equals(DEFAULT) && consistency.orElse(null) != Consistency.LINEARIZABLE;
+    return builder.inherited ? builder.build() : this;
+  }
+
+  boolean isInherited() {
+    return inherited;
   }
 
   /**
@@ -136,6 +153,7 @@ public final class WriteOptions {
     private Optional<Durability> durability = Optional.empty();
     private Optional<RequestId> requestId = Optional.empty();
     private boolean generated;
+    private boolean inherited;
 
     private Builder() {}
 

@@ -263,7 +263,10 @@ class ClientTest {
   void sendsTheTokenWithEachCall() {
     AtomicInteger calls = new AtomicInteger();
     try (KindredClient known =
-        builder().bearerToken(() -> "secret" + calls.incrementAndGet()).build()) {
+        builder()
+            .allowPlaintextToken(true)
+            .bearerToken(() -> "secret" + calls.incrementAndGet())
+            .build()) {
       known.get(KEY);
       known.get(KEY);
     }

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.grpc.inprocess.InProcessChannelBuilder;
 import java.util.List;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
@@ -17,7 +18,9 @@ class EndpointPoolTest {
   private final ScheduledExecutorService timer = Executors.newSingleThreadScheduledExecutor();
   private final EndpointPool pool =
       new EndpointPool(
-          List.of("given"), name -> InProcessChannelBuilder.forName(name).build(), timer);
+          List.of("given"),
+          new Connector(InProcessChannelBuilder::forName, Optional.empty(), false, Runnable::run),
+          timer);
 
   @AfterEach
   void close() {

@@ -129,6 +129,7 @@ class PipelineTest {
             KindredClient.builder()
                 .endpoints(node.name())
                 .timeout(Duration.ofSeconds(30))
+                .allowPlaintextToken(true)
                 .bearerToken(token::get)
                 .channels(InProcessChannelBuilder::forName)
                 .build();
@@ -172,6 +173,7 @@ class PipelineTest {
             KindredClient.builder()
                 .endpoints(node.name())
                 .timeout(Duration.ofSeconds(30))
+                .allowPlaintextToken(true)
                 .bearerToken(token)
                 .channels(InProcessChannelBuilder::forName)
                 .build();

@@ -84,6 +84,19 @@ final class Iterations {
         new Iteration<>(source.iterator(), json, resumeToken, close, new JsonArray()));
   }
 
+  /** Starts single-key watches that stay open until the client closes. */
+  static JsonObject hold(KindredClient client, JsonObject request) {
+    String prefix = Json.content(request, "prefix").toUtf8();
+    for (int i = 0; i < request.get("count").getAsInt(); i++) {
+      for (WatchEvent event : client.watch(Key.of(Json.text(request, "bucket"), prefix + i))) {
+        if (event instanceof WatchEvent.Synced) {
+          break;
+        }
+      }
+    }
+    return new JsonObject();
+  }
+
   JsonObject take(JsonObject request) {
     long count = Json.field(request, "count").map(JsonElement::getAsLong).orElse(Long.MAX_VALUE);
     return named(request).take(count);

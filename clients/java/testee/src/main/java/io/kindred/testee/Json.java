@@ -37,6 +37,10 @@ final class Json {
         .toList();
   }
 
+  static List<String> texts(JsonElement array) {
+    return array.getAsJsonArray().asList().stream().map(JsonElement::getAsString).toList();
+  }
+
   static byte[] bytes(JsonElement base64) {
     return Base64.getDecoder().decode(base64.getAsString());
   }

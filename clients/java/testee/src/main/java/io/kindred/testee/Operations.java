@@ -13,6 +13,7 @@ import io.kindred.client.KindredClientBuilder;
 import io.kindred.client.KindredException;
 import io.kindred.client.KindredPipeline;
 import io.kindred.client.KindredSession;
+import io.kindred.client.Mutation;
 import io.kindred.client.ReadOptions;
 import io.kindred.client.RequestId;
 import io.kindred.client.Resolvers;
@@ -20,7 +21,6 @@ import io.kindred.client.Update;
 import io.kindred.client.UpdateOptions;
 import io.kindred.client.UpdateResult;
 import io.kindred.client.Value;
-import io.kindred.client.WriteOptions;
 import io.kindred.client.WriteResult;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -33,6 +33,8 @@ import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Executes requests with the client, as an application would. */
 final class Operations {
@@ -102,6 +104,9 @@ final class Operations {
       case "placement" -> placement(request);
       case "scan" -> iterations.scan(client(request), request);
       case "watch" -> iterations.watch(client(request), request);
+      case "holdWatches" -> Iterations.hold(client(request), request);
+      case "ensureBucket" -> Buckets.ensure(client(request), request);
+      case "typed" -> Buckets.typed(client(request), request);
       case "take" -> iterations.take(request);
       case "leave" -> iterations.leave(request);
       case "count" -> Iterations.count(client(request), request);
@@ -119,12 +124,11 @@ final class Operations {
 
   private JsonObject connect(JsonObject request) {
     String name = Json.text(request, "client");
-    KindredClientBuilder builder =
-        KindredClient.builder()
-            .endpoints(
-                request.getAsJsonArray("endpoints").asList().stream()
-                    .map(JsonElement::getAsString)
-                    .toList());
+    KindredClientBuilder builder = KindredClient.builder();
+    Json.field(request, "url").ifPresent(url -> builder.url(url.getAsString()));
+    Json.field(request, "endpoints").ifPresent(all -> builder.endpoints(Json.texts(all)));
+    Arguments.read(request).ifPresent(builder::defaultRead);
+    Arguments.write(request).ifPresent(builder::defaultWrite);
     Json.field(request, "timeoutMs")
         .ifPresent(limit -> builder.timeout(Duration.ofMillis(limit.getAsLong())));
     Json.field(request, "attempts").ifPresent(number -> builder.attempts(number.getAsInt()));
@@ -166,10 +170,15 @@ final class Operations {
 
   private GetResult get(JsonObject request) {
     Key key = Arguments.key(request);
-    ReadOptions read = Arguments.read(request).orElse(ReadOptions.DEFAULT);
+    Optional<ReadOptions> read = Arguments.read(request);
+    if (read.isEmpty()) {
+      return session(request)
+          .map(session -> session.get(key))
+          .orElseGet(() -> client(request).get(key));
+    }
     return session(request)
-        .map(session -> session.get(key, read))
-        .orElseGet(() -> client(request).get(key, read));
+        .map(session -> session.get(key, read.get()))
+        .orElseGet(() -> client(request).get(key, read.get()));
   }
 
   private WriteResult put(JsonObject request) {
@@ -189,26 +198,33 @@ final class Operations {
 
   private JsonObject batchGet(JsonObject request) {
     List<Key> keys = Json.objects(request, "keys").stream().map(Arguments::key).toList();
-    ReadOptions read = Arguments.read(request).orElse(ReadOptions.DEFAULT);
-    return Results.batch(client(request).batchGet(keys, read), Results::get);
+    KindredClient client = client(request);
+    return Results.batch(
+        Arguments.read(request)
+            .map(read -> client.batchGet(keys, read))
+            .orElseGet(() -> client.batchGet(keys)),
+        Results::get);
   }
 
   private JsonObject batchWrite(JsonObject request) {
+    List<Mutation> mutations =
+        Json.objects(request, "mutations").stream().map(Arguments::mutation).toList();
+    KindredClient client = client(request);
     return Results.batch(
-        client(request)
-            .batchWrite(
-                Json.objects(request, "mutations").stream().map(Arguments::mutation).toList(),
-                Arguments.write(request).orElse(WriteOptions.DEFAULT)),
+        Arguments.write(request)
+            .map(write -> client.batchWrite(mutations, write))
+            .orElseGet(() -> client.batchWrite(mutations)),
         Results::write);
   }
 
   private JsonObject writeOutcome(JsonObject request) {
+    Key key = Arguments.key(request);
+    RequestId id = RequestId.copyOf(Json.bytes(request.get("requestId")));
+    KindredClient client = client(request);
     return Results.writeState(
-        client(request)
-            .writeOutcome(
-                Arguments.key(request),
-                RequestId.copyOf(Json.bytes(request.get("requestId"))),
-                Arguments.read(request).orElse(ReadOptions.DEFAULT)));
+        Arguments.read(request)
+            .map(read -> client.writeOutcome(key, id, read))
+            .orElseGet(() -> client.writeOutcome(key, id)));
   }
 
   private UpdateResult update(JsonObject request) {
@@ -222,13 +238,28 @@ final class Operations {
             },
             Arguments.read(request),
             Arguments.write(request),
-            defaults.expiry(),
+            Arguments.expiry(request),
             defaults.attemptsMax());
     Key key = Arguments.key(request);
-    Update.Step step = step(request.getAsJsonObject("fn"));
+    Update.Step step =
+        pausingOnce(
+            step(request.getAsJsonObject("fn")),
+            Json.field(request, "pauseMs").map(JsonElement::getAsLong).orElse(0L));
     return session(request)
         .map(session -> session.update(key, step, options))
         .orElseGet(() -> client(request).update(key, step, options));
+  }
+
+  private static Update.Step pausingOnce(Update.Step step, long millis) {
+    AtomicLong pause = new AtomicLong(millis);
+    return current -> {
+      try {
+        TimeUnit.MILLISECONDS.sleep(pause.getAndSet(0));
+      } catch (InterruptedException e) {
+        throw Status.CANCELLED.withCause(e).asRuntimeException();
+      }
+      return step.apply(current);
+    };
   }
 
   private static Update.Step step(JsonObject fn) {
@@ -277,8 +308,9 @@ final class Operations {
       KindredPipeline pipeline, JsonObject operation) {
     if (operation.has("get")) {
       JsonObject get = operation.getAsJsonObject("get");
-      return pipeline
-          .get(Arguments.key(get), Arguments.read(get).orElse(ReadOptions.DEFAULT))
+      return Arguments.read(get)
+          .map(read -> pipeline.get(Arguments.key(get), read))
+          .orElseGet(() -> pipeline.get(Arguments.key(get)))
           .thenApply(Results::get);
     }
     if (operation.has("put")) {

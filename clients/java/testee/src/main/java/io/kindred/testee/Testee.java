@@ -29,7 +29,7 @@ public final class Testee {
   /** Operations that must finish before the next request is read, because it may depend on them. */
   private static final Set<String> IN_ORDER = Set.of("hello", "connect", "session", "pipeline");
 
-  private final Gson gson = new GsonBuilder().disableHtmlEscaping().create();
+  private final Gson gson = new GsonBuilder().disableHtmlEscaping().serializeNulls().create();
   private final PrintStream out;
   private final Operations operations = new Operations();
   private final Map<Long, Thread> running = new ConcurrentHashMap<>();

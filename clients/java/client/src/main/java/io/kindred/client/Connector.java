@@ -1,0 +1,88 @@
+package io.kindred.client;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.Grpc;
+import io.grpc.ManagedChannel;
+import io.grpc.ManagedChannelBuilder;
+import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
+import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
+import java.util.Optional;
+import java.util.concurrent.Executor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Function;
+import java.util.function.Supplier;
+
+/** Creates a client's channels. */
+final class Connector {
+
+  /** A record can be 8 MiB, and concurrent writes can temporarily make it larger. */
+  private static final int MESSAGE_BYTES_MAX = 16 << 20;
+
+  private static final int CONNECT_MILLIS_MAX = 2_000;
+  private static final long KEEPALIVE_SECONDS = 10;
+  private static final long KEEPALIVE_TIMEOUT_SECONDS = 5;
+
+  private final Function<String, ManagedChannelBuilder<?>> channels;
+  private final Optional<Supplier<String>> token;
+  private final Executor callbacks;
+  private final AtomicBoolean warningDue;
+
+  /**
+   * Creates the connector.
+   *
+   * @param warns whether to log a warning about the first address that isn't on this machine
+   */
+  Connector(
+      Function<String, ManagedChannelBuilder<?>> channels,
+      Optional<Supplier<String>> token,
+      boolean warns,
+      Executor callbacks) {
+    this.channels = channels;
+    this.token = token;
+    this.warningDue = new AtomicBoolean(warns);
+    this.callbacks = callbacks;
+  }
+
+  /** Shortens the connect timeout, because the 20 s default exceeds the operation timeout. */
+  static ManagedChannelBuilder<?> overNetwork(String address, ChannelCredentials credentials) {
+    ManagedChannelBuilder<?> channel = Grpc.newChannelBuilder(address, credentials);
+    return channel instanceof NettyChannelBuilder netty
+        ? netty.withOption(ChannelOption.CONNECT_TIMEOUT_MILLIS, CONNECT_MILLIS_MAX)
+        : channel;
+  }
+
+  ManagedChannel forCalls(String address) {
+    if (!ClusterUrl.isLoopback(address) && warningDue.getAndSet(false)) {
+      System.getLogger(KindredClient.class.getName())
+          .log(
+              System.Logger.Level.WARNING,
+              "The access token is sent to "
+                  + address
+                  + " without TLS, so anyone on the network can read it. Use kindreds:// or"
+                  + " tls(...), or call allowPlaintextToken(true) to turn off this warning.");
+    }
+    return configured(address).build();
+  }
+
+  ManagedChannel forStreams(String address) {
+    return configured(address)
+        .idleTimeout(StreamConnections.IDLE_SECONDS, TimeUnit.SECONDS)
+        .build();
+  }
+
+  private ManagedChannelBuilder<?> configured(String address) {
+    ManagedChannelBuilder<?> channel =
+        channels
+            .apply(address)
+            // The client does its own retries, because gRPC can't tell which failures are safe to
+            // retry.
+            .disableRetry()
+            .executor(callbacks)
+            .maxInboundMessageSize(MESSAGE_BYTES_MAX)
+            .keepAliveTime(KEEPALIVE_SECONDS, TimeUnit.SECONDS)
+            .keepAliveTimeout(KEEPALIVE_TIMEOUT_SECONDS, TimeUnit.SECONDS);
+    token.ifPresent(source -> channel.intercept(new BearerToken(source)));
+    return channel;
+  }
+}

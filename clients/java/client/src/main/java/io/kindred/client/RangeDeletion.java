@@ -1,0 +1,113 @@
+package io.kindred.client;
+
+import io.grpc.Status;
+import io.kindred.v1.GetOperationRequest;
+import io.kindred.v1.GetOperationResponse;
+import io.kindred.v1.LongRunning;
+import io.kindred.v1.OperationServiceGrpc;
+import io.kindred.v1.StartDeleteRequest;
+import io.kindred.v1.StartDeleteResponse;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.UnaryOperator;
+
+/** Starts a range deletion on one node, and polls that node until the deletion ends. */
+final class RangeDeletion {
+
+  private final Engine engine;
+  private Endpoint node;
+  private LongRunning operation;
+
+  private RangeDeletion(Engine engine) {
+    this.engine = engine;
+  }
+
+  /** Returns the number of deleted keys. */
+  static long run(Engine engine, KeyRange range) {
+    RangeDeletion deletion = new RangeDeletion(engine);
+    boolean wholeBucket = range.prefix().size() == 0 && !Place.of(range.bucket()).hasGroup();
+    deletion.start(
+        StartDeleteRequest.newBuilder()
+            .setRange(range.toMessage())
+            .setWholeBucket(wholeBucket)
+            .build());
+    return deletion.finish();
+  }
+
+  /** A node runs one deletion at a time, so this waits for any earlier deletion to end. */
+  private void start(StartDeleteRequest request) {
+    for (int round = 0; operation == null; round++) {
+      try {
+        operation = Blocking.call(() -> send(request));
+      } catch (KindredException e) {
+        if (e.reason() != ErrorReason.OPERATION_RUNNING) {
+          throw e;
+        }
+        Blocking.pause(round, WriteOutcome.NOT_APPLIED);
+      }
+    }
+  }
+
+  private CompletableFuture<LongRunning> send(StartDeleteRequest request) {
+    UnaryOperation<StartDeleteRequest, StartDeleteResponse, LongRunning> call =
+        new UnaryOperation<>(
+            engine,
+            OperationServiceGrpc.getStartDeleteMethod(),
+            request,
+            UnaryOperator.identity(),
+            Optional.empty(),
+            engine.newSingleWrite(),
+            StartDeleteResponse::getOperation);
+    return call.start().whenComplete((started, error) -> node = call.endpoint());
+  }
+
+  private long finish() {
+    for (int round = 0; operation.getState() == LongRunning.State.STATE_RUNNING; round++) {
+      Blocking.pause(round, WriteOutcome.UNKNOWN);
+      poll();
+    }
+    long deleted = operation.getCountersOrDefault("keys_deleted", 0);
+    long left = operation.getCountersOrDefault("keys_left", 0);
+    String progress = " after deleting " + deleted + " keys";
+    if (operation.hasError()) {
+      throw incomplete(
+          Status.fromCodeValue(operation.getError().getCode()).getCode(),
+          "failed" + progress + ": " + operation.getError().getMessage(),
+          null);
+    }
+    if (operation.getState() != LongRunning.State.STATE_DONE) {
+      throw incomplete(Status.Code.ABORTED, "was canceled" + progress, null);
+    }
+    if (left > 0) {
+      throw incomplete(
+          Status.Code.ABORTED,
+          "ended" + progress + ", but " + left + " keys changed or had too few replicas available",
+          null);
+    }
+    return deleted;
+  }
+
+  private void poll() {
+    GetOperationRequest request = GetOperationRequest.newBuilder().setId(operation.getId()).build();
+    try {
+      GetOperationResponse response =
+          Blocking.call(
+              () -> engine.readFrom(node, OperationServiceGrpc.getGetOperationMethod(), request));
+      operation = response.getOperation();
+    } catch (KindredException e) {
+      throw incomplete(e.code(), "started, but its progress is unknown: " + e.getMessage(), e);
+    }
+  }
+
+  private KindredException incomplete(Status.Code code, String problem, Throwable cause) {
+    return new KindredException(
+        "the range deletion " + problem + "; run it again to delete the remaining keys",
+        code,
+        WriteOutcome.UNKNOWN,
+        Optional.empty(),
+        Optional.empty(),
+        1,
+        node.address(),
+        cause);
+  }
+}

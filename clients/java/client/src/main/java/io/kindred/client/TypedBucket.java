@@ -1,0 +1,336 @@
+package io.kindred.client;
+
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.Deque;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Function;
+
+/**
+ * A bucket with string keys and values of one type.
+ *
+ * <pre>{@code
+ * TypedBucket<User> users = client.bucket("users", User.class);
+ * users.put("ann", new User("Ann", 1), Duration.ofHours(1));
+ * Optional<User> ann = users.get("ann");
+ * }</pre>
+ *
+ * <p>Every read applies the resolver to siblings, without writing the result. If there are siblings
+ * and no resolver, the read throws a {@link ConflictException}. A value that the codec rejects
+ * causes a {@link DecodeException}, and any other failure a {@link KindredException}.
+ *
+ * <p>This class is immutable and thread-safe.
+ *
+ * @param <T> the value type
+ */
+public final class TypedBucket<T> {
+
+  /** A batch must finish within one timeout, so it stays well below the server's 1,000 keys. */
+  private static final int BATCH_KEYS_MAX = 250;
+
+  private static final int BATCHES_IN_FLIGHT_MAX = 4;
+
+  private final KindredClient client;
+  private final String name;
+  private final ValueCodec<T> codec;
+  private final Optional<TypedResolver<T>> resolver;
+
+  /** The client's defaults, without the options that would hide siblings or data. */
+  private final ReadOptions read;
+
+  TypedBucket(
+      KindredClient client, String name, ValueCodec<T> codec, Optional<TypedResolver<T>> resolver) {
+    this.client = client;
+    this.name = Objects.requireNonNull(name, "name");
+    this.codec = Objects.requireNonNull(codec, "codec");
+    this.resolver = resolver;
+    this.read = client.async().defaultRead().withAllVersions();
+  }
+
+  /**
+   * Sets the resolver. Default: the client's resolver for this bucket, if it has one.
+   *
+   * @param merge merges the values of siblings
+   * @return a copy of this bucket with the new resolver
+   */
+  public TypedBucket<T> withResolver(TypedResolver<T> merge) {
+    return new TypedBucket<>(client, name, codec, Optional.of(merge));
+  }
+
+  /**
+   * Returns the name that this object was created with.
+   *
+   * @return the bucket's name, or {@code bucket/group}
+   */
+  public String name() {
+    return name;
+  }
+
+  /**
+   * Returns the codec.
+   *
+   * @return the codec that converts this bucket's values
+   */
+  public ValueCodec<T> codec() {
+    return codec;
+  }
+
+  /**
+   * Reads a key.
+   *
+   * @param key the key
+   * @return the value, or empty if the key is absent
+   */
+  public Optional<T> get(String key) {
+    return valueOf(key(key), client.get(key(key), read));
+  }
+
+  /**
+   * Reads any number of keys. If one of the reads fails, the whole call fails.
+   *
+   * @param keys the keys, which may repeat
+   * @return one element per key, in the same order; empty for an absent key
+   */
+  public List<Optional<T>> getMany(List<String> keys) {
+    List<Key> all = keys.stream().map(this::key).toList();
+    List<Optional<T>> values = new ArrayList<>(all.size());
+    Deque<CompletableFuture<List<BatchItem<GetResult>>>> inFlight = new ArrayDeque<>();
+    int sent = 0;
+    try {
+      while (values.size() < all.size()) {
+        while (sent < all.size() && inFlight.size() < BATCHES_IN_FLIGHT_MAX) {
+          int end = Math.min(all.size(), sent + BATCH_KEYS_MAX);
+          inFlight.add(client.async().batchGet(all.subList(sent, end), read));
+          sent = end;
+        }
+        for (BatchItem<GetResult> item : Blocking.await(inFlight.element())) {
+          values.add(valueOf(all.get(values.size()), item.orThrow()));
+        }
+        inFlight.remove();
+      }
+    } finally {
+      inFlight.forEach(batch -> batch.cancel(true));
+    }
+    return List.copyOf(values);
+  }
+
+  /**
+   * Overwrites a key. The value gets the bucket's default TTL, if there is one.
+   *
+   * @param key the key
+   * @param value the value to store
+   */
+  public void put(String key, T value) {
+    client.put(key(key), encode(value), BlindWrite.OVERWRITE);
+  }
+
+  /**
+   * Overwrites a key with a value that expires.
+   *
+   * @param key the key
+   * @param value the value to store
+   * @param ttl the time until the value expires
+   */
+  public void put(String key, T value, Duration ttl) {
+    PutOptions options = PutOptions.replacing(BlindWrite.OVERWRITE).withExpiry(Expiry.after(ttl));
+    client.put(key(key), encode(value), options);
+  }
+
+  /**
+   * Deletes a key. Deleting an absent key is not an error.
+   *
+   * @param key the key
+   */
+  public void delete(String key) {
+    client.delete(key(key), BlindWrite.OVERWRITE);
+  }
+
+  /**
+   * Reads a key, applies a function and writes the result. The key keeps its expiration time, and a
+   * new key gets the bucket's default TTL. In a linearizable bucket, the update is atomic. In a
+   * siblings bucket, concurrent updates create siblings, which the resolver merges.
+   *
+   * @param key the key
+   * @param change computes the new value from the current one; called again only if the previous
+   *     result was not stored
+   * @return the new value
+   */
+  public T update(String key, Function<Optional<T>, T> change) {
+    return update(key(key), change, Expiry.keep());
+  }
+
+  /**
+   * Reads a key, applies a function and writes the result with a new TTL.
+   *
+   * @param key the key
+   * @param change computes the new value from the current one; called again only if the previous
+   *     result was not stored
+   * @param ttl the time until the new value expires
+   * @return the new value
+   */
+  public T update(String key, Function<Optional<T>, T> change, Duration ttl) {
+    return update(key(key), change, Expiry.after(ttl));
+  }
+
+  private T update(Key key, Function<Optional<T>, T> change, Expiry expiry) {
+    AtomicReference<Value> written = new AtomicReference<>();
+    Update.Step step =
+        current -> {
+          written.set(encode(change.apply(current.map(stored -> decode(key, stored)))));
+          return Update.put(written.get());
+        };
+    KindredAsyncClient async = client.async();
+    UpdateOptions options = UpdateOptions.DEFAULT.withExpiry(expiry);
+    UpdateResult result =
+        Blocking.call(
+            () ->
+                new UpdateOperation(
+                        async,
+                        async.engine(),
+                        key,
+                        step,
+                        options,
+                        resolverOf(key),
+                        Optional.empty())
+                    .startWithDefaultTtl());
+    // The result has no value if another client deleted the key right after the write.
+    return decode(key, result.value().orElseGet(written::get));
+  }
+
+  /**
+   * Lists the keys that start with a prefix, and their values. Only key groups are ordered.
+   *
+   * @param prefix the prefix, or empty for all keys
+   * @return the entries
+   */
+  public TypedIteration<Map.Entry<String, T>> list(String prefix) {
+    return new TypedIteration<>(
+        client.scan(KeyRange.prefix(name, prefix)).withValues(),
+        state -> valueOf(state).map(value -> Map.entry(state.key().key().toUtf8(), value)));
+  }
+
+  /**
+   * Deletes the keys that start with a prefix, and waits until the server has finished. The
+   * deletion is not atomic, and it continues on the server if you interrupt this call.
+   *
+   * @param prefix the prefix, which must not be empty
+   * @return the number of deleted keys
+   * @throws KindredException if some keys remain, for example because they changed concurrently
+   */
+  public long deletePrefix(String prefix) {
+    if (prefix.isEmpty()) {
+      throw new IllegalArgumentException(
+          "the prefix must not be empty: to delete every key, call deleteAll");
+    }
+    return RangeDeletion.run(client.async().engine(), KeyRange.prefix(name, prefix));
+  }
+
+  /**
+   * Deletes every key that {@link #list} can return, in the same way as {@link #deletePrefix}.
+   *
+   * @return the number of deleted keys
+   */
+  public long deleteAll() {
+    return RangeDeletion.run(client.async().engine(), KeyRange.all(name));
+  }
+
+  /**
+   * Watches the keys that start with a prefix. The watch starts when you iterate over it, and its
+   * first {@link TypedEvent.Synced} event confirms that it has started.
+   *
+   * @param prefix the prefix, or empty for all keys
+   * @return the events, which continue until you close the iteration
+   */
+  public TypedIteration<TypedEvent<T>> watch(String prefix) {
+    return new TypedIteration<>(
+        client.watch(KeyRange.prefix(name, prefix)), event -> Optional.of(eventOf(event)));
+  }
+
+  private TypedEvent<T> eventOf(WatchEvent event) {
+    if (event instanceof WatchEvent.Change change) {
+      String key = change.state().key().key().toUtf8();
+      Optional<T> value = valueOf(change.state());
+      return value.isPresent()
+          ? new TypedEvent.Changed<>(key, value.get(), change.replayed())
+          : new TypedEvent.Deleted<>(key, change.replayed());
+    }
+    return event instanceof WatchEvent.Synced ? new TypedEvent.Synced<>() : new TypedEvent.Gap<>();
+  }
+
+  private Key key(String key) {
+    return Key.of(name, key);
+  }
+
+  private Optional<T> valueOf(KeyState state) {
+    if (state.result().isEmpty()) {
+      throw new DecodeException(
+          state.key() + " holds a CRDT: read it with counter, set or another data type method",
+          null);
+    }
+    return valueOf(state.key(), state.result().get());
+  }
+
+  private Optional<T> valueOf(Key key, GetResult result) {
+    Optional<Value> stored =
+        result.fold(
+            found -> Optional.of(found.value()),
+            conflict ->
+                resolverOf(key)
+                    .orElseThrow(() -> unresolved(key, conflict))
+                    .resolve(conflict.versions()),
+            absent -> Optional.empty());
+    return stored.map(value -> decode(key, value));
+  }
+
+  private Optional<Resolver> resolverOf(Key key) {
+    if (resolver.isEmpty()) {
+      return client.async().resolver(key);
+    }
+    return Optional.of(
+        versions -> {
+          List<T> siblings =
+              versions.stream()
+                  .sorted(Comparator.comparing(Version::writtenAt).thenComparing(Version::dot))
+                  .flatMap(version -> version.value().stream())
+                  .map(stored -> decode(key, stored))
+                  .toList();
+          return Optional.of(encode(resolver.get().resolve(siblings)));
+        });
+  }
+
+  private static ConflictException unresolved(Key key, GetResult.Conflict conflict) {
+    return new ConflictException(
+        key
+            + ": the key holds "
+            + conflict.versions().size()
+            + " versions, and there is no resolver: set one with withResolver",
+        false,
+        WriteOutcome.NONE,
+        conflict.versions(),
+        conflict.context(),
+        Optional.empty(),
+        1,
+        "",
+        null);
+  }
+
+  private Value encode(T value) {
+    return codec.encode(
+        Objects.requireNonNull(value, "a value must not be null: to remove a key, call delete"));
+  }
+
+  private T decode(Key key, Value stored) {
+    try {
+      return Objects.requireNonNull(codec.decode(stored), "the value is null or empty");
+    } catch (RuntimeException e) {
+      throw new DecodeException("cannot decode " + key + ": " + e.getMessage(), e);
+    }
+  }
+}

@@ -1,0 +1,103 @@
+package io.kindred.testee;
+
+import com.google.gson.JsonElement;
+import com.google.gson.JsonNull;
+import com.google.gson.JsonObject;
+import com.google.gson.JsonPrimitive;
+import com.google.gson.reflect.TypeToken;
+import io.kindred.client.BucketSettings;
+import io.kindred.client.KindredClient;
+import io.kindred.client.TypedBucket;
+import io.kindred.client.ValueCodec;
+import java.nio.charset.StandardCharsets;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.stream.Stream;
+
+/** Creates buckets, and uses typed buckets whose values are lists of strings. */
+final class Buckets {
+
+  private static final ValueCodec<List<String>> STRINGS =
+      ValueCodec.json(new TypeToken<List<String>>() {});
+
+  private Buckets() {}
+
+  static JsonObject ensure(KindredClient client, JsonObject request) {
+    BucketSettings settings = BucketSettings.DEFAULT;
+    if (request.has("conflictPolicy")) {
+      settings =
+          settings.withConflictPolicy(
+              BucketSettings.Policy.valueOf(Json.text(request, "conflictPolicy")));
+    }
+    if (request.has("defaultTtlMs")) {
+      settings =
+          settings.withDefaultTtl(Duration.ofMillis(request.get("defaultTtlMs").getAsLong()));
+    }
+    JsonObject json = new JsonObject();
+    json.addProperty("created", client.ensureBucket(Json.text(request, "bucket"), settings));
+    return json;
+  }
+
+  static JsonObject typed(KindredClient client, JsonObject request) {
+    TypedBucket<List<String>> bucket = client.bucket(Json.text(request, "bucket"), STRINGS);
+    if (Json.text(request, "resolver").equals("union")) {
+      bucket =
+          bucket.withResolver(
+              siblings -> siblings.stream().flatMap(List::stream).distinct().sorted().toList());
+    }
+    String key = Json.content(request, "key").toUtf8();
+    String prefix = Json.content(request, "prefix").toUtf8();
+    JsonObject json = new JsonObject();
+    switch (Json.text(request, "method")) {
+      case "get" -> json.add("value", value(bucket.get(key)));
+      case "getMany" ->
+          json.add("values", Json.array(bucket.getMany(keys(request)), Buckets::value));
+      case "put" -> put(bucket, key, request);
+      case "delete" -> bucket.delete(key);
+      case "update" ->
+          json.add("value", strings(bucket.update(key, current -> appended(current, request))));
+      case "list" ->
+          json.add("entries", Json.array(bucket.list(prefix).stream().toList(), Buckets::entry));
+      case "deletePrefix" -> json.addProperty("deleted", bucket.deletePrefix(prefix));
+      default -> throw new UnsupportedOperationException("unknown method " + request.get("method"));
+    }
+    return json;
+  }
+
+  private static void put(TypedBucket<List<String>> bucket, String key, JsonObject request) {
+    List<String> value = Json.texts(request.get("value"));
+    if (request.has("ttlMs")) {
+      bucket.put(key, value, Duration.ofMillis(request.get("ttlMs").getAsLong()));
+    } else {
+      bucket.put(key, value);
+    }
+  }
+
+  private static List<String> appended(Optional<List<String>> current, JsonObject request) {
+    return Stream.concat(current.orElse(List.of()).stream(), Stream.of(Json.text(request, "add")))
+        .toList();
+  }
+
+  private static List<String> keys(JsonObject request) {
+    return request.getAsJsonArray("keys").asList().stream()
+        .map(key -> new String(Json.bytes(key), StandardCharsets.UTF_8))
+        .toList();
+  }
+
+  private static JsonElement entry(Map.Entry<String, List<String>> entry) {
+    JsonObject json = new JsonObject();
+    json.add("key", Json.base64(entry.getKey().getBytes(StandardCharsets.UTF_8)));
+    json.add("value", strings(entry.getValue()));
+    return json;
+  }
+
+  private static JsonElement value(Optional<List<String>> value) {
+    return value.map(Buckets::strings).orElse(JsonNull.INSTANCE);
+  }
+
+  private static JsonElement strings(List<String> items) {
+    return Json.array(items, JsonPrimitive::new);
+  }
+}
