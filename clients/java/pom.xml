@@ -31,6 +31,7 @@
   <modules>
     <module>protocol</module>
     <module>client</module>
+    <module>testing</module>
     <module>examples</module>
     <module>testee</module>
   </modules>
@@ -92,6 +93,11 @@
         <artifactId>kindred-db-client</artifactId>
         <version>${project.version}</version>
       </dependency>
+      <dependency>
+        <groupId>io.github.kindred-db</groupId>
+        <artifactId>kindred-db-testing</artifactId>
+        <version>${project.version}</version>
+      </dependency>
     </dependencies>
   </dependencyManagement>
 
@@ -125,6 +131,13 @@
           <groupId>org.apache.maven.plugins</groupId>
           <artifactId>maven-surefire-plugin</artifactId>
           <version>3.5.5</version>
+          <configuration>
+            <!-- Test servers run from this checkout, with the Node.js version that npm ci installs. -->
+            <environmentVariables>
+              <KINDRED_BIN>${project.basedir}/../../../bin/kindred.js</KINDRED_BIN>
+              <PATH>${project.basedir}/../../../node_modules/.bin${path.separator}${env.PATH}</PATH>
+            </environmentVariables>
+          </configuration>
         </plugin>
         <plugin>
           <groupId>org.apache.maven.plugins</groupId>

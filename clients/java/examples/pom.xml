@@ -25,6 +25,11 @@
       <artifactId>kindred-db-client</artifactId>
     </dependency>
     <dependency>
+      <groupId>io.github.kindred-db</groupId>
+      <artifactId>kindred-db-testing</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
       <scope>test</scope>

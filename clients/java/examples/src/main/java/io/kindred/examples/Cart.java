@@ -15,7 +15,10 @@ import java.util.Collection;
 import java.util.List;
 import java.util.TreeSet;
 
-/** Two people change the same cart concurrently, and neither change is lost. */
+/**
+ * Two people add to the same cart concurrently, and neither addition is lost. A union brings
+ * removed items back, so a real cart should use {@link KindredClient#set}.
+ */
 public final class Cart {
 
   private static final String[] LOCAL = {"127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402"};

@@ -1,5 +1,6 @@
 package io.kindred.examples;
 
+import com.google.gson.reflect.TypeToken;
 import io.kindred.client.BatchItem;
 import io.kindred.client.BlindWrite;
 import io.kindred.client.Condition;
@@ -13,17 +14,17 @@ import io.kindred.client.Key;
 import io.kindred.client.KeyRange;
 import io.kindred.client.KindredClient;
 import io.kindred.client.PutOptions;
-import io.kindred.client.Resolvers;
 import io.kindred.client.SharedSet;
-import io.kindred.client.Update;
-import io.kindred.client.UpdateResult;
+import io.kindred.client.TypedBucket;
 import io.kindred.client.Value;
+import io.kindred.client.ValueCodec;
 import io.kindred.client.Watch;
 import io.kindred.client.WatchEvent;
 import io.kindred.client.WriteOptions;
 import java.time.Duration;
-import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Consumer;
 
 /** The snippets in README.md, kept here to ensure that they compile. */
@@ -93,26 +94,18 @@ final class Snippets {
     }
   }
 
-  static void addSalt() {
-    try (KindredClient client =
-        KindredClient.builder()
-            .endpoints("127.0.0.1:7400", "127.0.0.1:7401", "127.0.0.1:7402")
-            .resolver(
-                "default",
-                Resolvers.union(
-                    cart -> List.of(cart.text().split(",")),
-                    items -> Value.of(String.join(",", items))))
-            .build()) {
-      UpdateResult result =
-          client.update(
-              Key.of("default", "cart/ann"),
-              current -> {
-                List<String> items = new ArrayList<>();
-                current.ifPresent(cart -> items.addAll(List.of(cart.text().split(","))));
-                items.add("salt");
-                return Update.put(Value.of(String.join(",", items)));
-              });
-      System.out.println(result.value());
+  static void highScores(KindredClient client) {
+    // For a generic type, pass a codec instead of a class.
+    TypedBucket<List<String>> names =
+        client.bucket("default", ValueCodec.json(new TypeToken<List<String>>() {}));
+    names.put("players", List.of("ann", "ben"));
+
+    // If updates race, the highest score wins.
+    TypedBucket<Integer> scores =
+        client.bucket("default", Integer.class).withResolver(Collections::max);
+    scores.update("score/ann", best -> Math.max(best.orElse(0), 42));
+    for (Map.Entry<String, Integer> score : scores.list("score/")) {
+      System.out.println(score.getKey() + ": " + score.getValue());
     }
   }
 

@@ -79,13 +79,34 @@ class ExamplesTest {
         run(Locks::main));
   }
 
+  /** Runs in its own JVM, because it reads the environment. */
+  @Test
+  void quickStart() throws IOException, InterruptedException {
+    ProcessBuilder java =
+        new ProcessBuilder(
+            Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+            "-XX:TieredStopAtLevel=1",
+            "-cp",
+            System.getProperty("java.class.path"),
+            QuickStart.class.getName());
+    java.environment().keySet().removeIf(name -> name.startsWith("KINDRED_"));
+    java.environment()
+        .put("KINDRED_ENDPOINT", "kindred://" + String.join(",", cluster.endpoints()));
+    Process program = java.start();
+    String printed = new String(program.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
+    String errors = new String(program.getErrorStream().readAllBytes(), StandardCharsets.UTF_8);
+    assertEquals(0, program.waitFor(), errors);
+    assertTrue(
+        Files.readString(Path.of("../README.md")).contains("```text\n" + printed + "```"), printed);
+  }
+
   /** Ensures that the README shows exactly the program that is tested here. */
   @Test
-  void theReadmeShowsTheCart() throws IOException {
+  void theReadmeShowsTheQuickStart() throws IOException {
     String readme = Files.readString(Path.of("../README.md"));
     String program =
-        Files.readString(Path.of("src/main/java/io/kindred/examples/Cart.java"))
+        Files.readString(Path.of("src/main/java/io/kindred/examples/QuickStart.java"))
             .replace("package io.kindred.examples;\n\n", "");
-    assertTrue(readme.contains(program), "the README does not match Cart.java");
+    assertTrue(readme.contains(program), "the README does not match QuickStart.java");
   }
 }

@@ -12,13 +12,14 @@ import org.junit.jupiter.api.Test;
 
 class SnippetsTest {
 
-  /** Checks that every Java snippet in the README appears in Snippets.java. */
+  /** Checks that every Java snippet in the README appears in Snippets.java or SessionsTest.java. */
   @Test
   void theReadmeShowsMethodsThatCompile() throws IOException {
     String readme = Files.readString(Path.of("../README.md"));
     String program =
         Files.readString(Path.of("src/main/java/io/kindred/examples/Snippets.java"))
-            .replaceAll("(?m)^  ", "");
+                .replaceAll("(?m)^  ", "")
+            + Files.readString(Path.of("src/test/java/io/kindred/examples/SessionsTest.java"));
     List<String> snippets =
         Pattern.compile("(?s)```java\n(.*?)```")
             .matcher(readme)
