@@ -10,7 +10,7 @@ import type { ScriptedReply } from './scripted-node.ts';
 import type { Json, JsonObject } from './template.ts';
 
 export type NodeName = 'n1' | 'n2' | 'n3';
-export type ExtraVerb = 'inspect' | 'administer';
+export type ExtraVerb = 'administer';
 export type Expected = { readonly ok: Json } | { readonly error: Json };
 
 interface Checked {
@@ -229,7 +229,7 @@ const groupShape: z.ZodType<GroupOfFile> = z.strictObject({
         because: z.string().optional(),
         down: z.array(nodeName).optional(),
         shared: z.literal(true).optional(),
-        needs: z.array(z.enum(['inspect', 'administer'])).optional(),
+        needs: z.array(z.enum(['administer'])).optional(),
         steps: z.array(step).min(1),
       }),
     )

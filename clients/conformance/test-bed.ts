@@ -25,7 +25,6 @@ import { type Change, MemberChanges } from './member-changes.ts';
 import { ScriptedNode } from './scripted-node.ts';
 
 const extraVerbs: Readonly<Record<ExtraVerb, Verb>> = {
-  inspect: Verb.VERB_INSPECT,
   administer: Verb.VERB_ADMINISTER,
 };
 

@@ -206,8 +206,7 @@ func (b *Bucket[T]) List(ctx context.Context, prefix string) iter.Seq2[KeyValue[
 // prefix must not be empty; see [Bucket.DeleteAll].
 //
 // The deletion runs on a node and isn't atomic. If some keys remain, for example because they were written during the
-// deletion, DeletePrefix returns the count so far and an error. Only ctx limits the total time. With access control,
-// waiting for the deletion requires the inspect permission for the cluster.
+// deletion, DeletePrefix returns the count so far and an error. Only ctx limits the total time.
 func (b *Bucket[T]) DeletePrefix(ctx context.Context, prefix string) (deleted uint64, err error) {
 	op := operation{name: "delete prefix", write: true, key: Key{Bucket: b.name}}
 	if prefix == "" {

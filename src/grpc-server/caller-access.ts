@@ -50,6 +50,8 @@ export function rejectionOf<Request>(
   reported?: Set<string>,
 ): Failure | undefined {
   if (rights === undefined || typeof permission === 'string') return undefined;
+  const other = permission.or?.(request);
+  if (other !== undefined && rights.allows(other.verb, other.target)) return undefined;
   const { verb, also } = permission;
   const target = permission.on(request);
   const rejection = rights.refusal(verb, target, reported);

@@ -1,5 +1,6 @@
 /** Runs and tracks long-running operations that an operator starts. A limited history is kept in memory. */
 
+import type { Action } from '../core/access/permission.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
@@ -28,6 +29,8 @@ export interface OperationScope {
   readonly dryRun: boolean;
   /** `undefined` means all buckets. */
   readonly bucket: string | undefined;
+  /** Callers with this permission may follow the operation, even if they can't inspect the cluster. */
+  readonly visibleTo?: Action;
 }
 
 const everything: OperationScope = { dryRun: false, bucket: undefined };

@@ -239,3 +239,28 @@ test.each(Object.entries(methods))('%s', async (name, [takes]) => {
   }
   expect(found).toEqual(expected);
 });
+
+test('a caller can follow a range deletion if it may delete that range', async () => {
+  const operations = createClientFactory().create(
+    OperationServiceDefinition,
+    (cluster.nodes[0] as LocalNode).clients.channel,
+  );
+  const as = (caller: Caller) => ({ metadata: authorization(caller) });
+  const deleted = async (prefix: string, caller: Caller) => {
+    let { operation } = await operations.startDelete({ range: { prefix: Buffer.from(prefix) } }, as(caller));
+    for await ({ operation } of operations.watchOperation({ id: operation?.id ?? '' }, as(caller)));
+    expect(operation?.finishedAt).toBeDefined();
+    return { id: operation?.id ?? '' };
+  };
+  const running = async () =>
+    (await operations.listOperations({ runningOnly: true }, as('admin'))).operations;
+  await expect.poll(running).toEqual([]);
+
+  // This caller's grants cover only the keys that start with "z".
+  const own = await deleted('zz', 'other keys');
+  expect((await operations.getOperation(own, as('other keys'))).operation).toMatchObject(own);
+
+  const { id } = await deleted('a', 'delete');
+  for (const caller of ['other keys', 'other bucket', 'read'] as const)
+    await expect(operations.getOperation({ id }, as(caller))).rejects.toMatchObject({ code: 7 });
+});

@@ -62,6 +62,11 @@ export function operationService(dependencies: OperationServiceDependencies): Se
     if (view === undefined) throw new OperationError({ kind: 'operation-unknown', node: self });
     return view;
   };
+  const followPermission: Permission<{ readonly id: string }> = {
+    verb: 'inspect',
+    on: () => ({ kind: 'cluster' }),
+    or: ({ id }) => operations.get(id)?.scope.visibleTo,
+  };
   return service(
     OperationServiceDefinition,
     {
@@ -89,10 +94,10 @@ export function operationService(dependencies: OperationServiceDependencies): Se
     {
       startRepair: onBucketOrAll('operate'),
       startDelete: deletePermission,
-      getOperation: onCluster('inspect'),
+      getOperation: followPermission,
       listOperations: onCluster('inspect'),
       cancelOperation: onCluster('operate'),
-      watchOperation: onCluster('inspect'),
+      watchOperation: followPermission,
     },
     { watches: ['WatchOperation'] },
   );
@@ -123,7 +128,8 @@ function startDelete(
 ): OperationView {
   const range = deleteRangeOf(request, deletions);
   if (operations.isStopped) throw new OperationError({ kind: 'draining' });
-  const scope = { dryRun: range.dryRun, bucket: range.bucket.name };
+  const visibleTo = { verb: 'delete', target: rangeTarget(request.range) } as const;
+  const scope = { dryRun: range.dryRun, bucket: range.bucket.name, visibleTo };
   const started = operations.start('delete', (run) => deleteRange(deletions, range, run), scope);
   return begun(started, ({ bucket }) => `a range deletion in bucket "${bucket}"`);
 }

@@ -23,7 +23,14 @@ export type Permission<Request> =
       /** A second verb that is required on the same target. */
       readonly also?: Verb;
       on(request: Request): Target;
+      /** Returns another permission that is also sufficient for this request, if there is one. */
+      or?(request: Request): Action | undefined;
     };
+
+export interface Action {
+  readonly verb: Verb;
+  readonly target: Target;
+}
 
 const cluster: Target = { kind: 'cluster' };
 
