@@ -27,3 +27,11 @@ export function allocateBytes(size: number): Uint8Array {
   at += Math.ceil(size / alignment) * alignment;
   return bytes;
 }
+
+/** Returns a short-lived copy of the bytes. See `allocateBytes`. */
+export function copyBytes(bytes: Uint8Array): Uint8Array {
+  if (bytes.length > sliceBytesMax) return new Uint8Array(bytes);
+  const copy = allocateBytes(bytes.length);
+  copy.set(bytes);
+  return copy;
+}

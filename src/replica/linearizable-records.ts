@@ -4,6 +4,7 @@
  */
 
 import { MalformedError } from '../core/binary.ts';
+import { copyBytes } from '../core/byte-slab.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
 import {
@@ -113,7 +114,7 @@ export class LinearizableRecords {
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
       // Copy the bytes, because they belong to a network frame and the record may be cached.
-      stored = pending.write(key, newest, new Uint8Array(record), { sync: true, lasting: true });
+      stored = pending.write(key, newest, copyBytes(record), { sync: true });
       if (this.#damages.size > 0) this.#replaced(nameOf(key.recordKey), call);
     } else if (change === 'remove') stored = pending.take(key, newest);
     return { outcome: response, stored: both(promises.storing(key), stored) };

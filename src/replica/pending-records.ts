@@ -13,13 +13,8 @@ import type { PartitionId } from '../core/identity.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { RecordStore, StoredRead } from '../storage/stores/record-store.ts';
-import {
-  CachedRecord,
-  type HeldKey,
-  type PendingChange,
-  type RecordCache,
-  type RecordPlace,
-} from './record-cache.ts';
+import { CachedRecord } from './cached-record.ts';
+import type { PendingChange, RecordCache, RecordPlace } from './record-cache.ts';
 
 /** Writes and removals are stored in the order of the calls. */
 export type Records = Pick<RecordStore, 'failure' | 'read' | 'write' | 'remove'>;
@@ -69,7 +64,6 @@ export type ReadRecord = CachedRecord | Exclude<StoredRead, { readonly kind: 'fo
 
 /** A pending change. It omits the decoded record, because decoding again is cheaper than keeping the objects in memory. */
 interface Pending extends PendingChange {
-  readonly lasting: boolean;
   readonly unread: boolean;
 }
 
@@ -111,21 +105,22 @@ export class PendingRecords {
   /** Returns true if the key has a pending change. */
   has(recordKey: Uint8Array): boolean {
     this.#enterNew();
-    return this.#cache.get(nameOf(recordKey))?.change !== undefined;
+    return this.#cache.get(recordKey)?.kind === 'pending';
   }
 
   /** Returns a promise for the key's latest pending change, or `undefined` if there is none. */
   storing(recordKey: Uint8Array): Promise<void> | undefined {
     this.#enterNew();
-    return this.#cache.get(nameOf(recordKey))?.change?.stored;
+    const held = this.#cache.get(recordKey);
+    return held?.kind === 'pending' ? held.stored : undefined;
   }
 
   /** Returns the key's latest state. A record that passes its checksum but can't be decoded is corrupt. Throws EngineError. */
   current(partition: PartitionId, recordKey: Uint8Array): CurrentRecord {
     this.#enterNew(partition);
-    const held = this.#cache.get(nameOf(recordKey));
-    if (held?.change !== undefined) {
-      const { bytes, stored } = held.change;
+    const held = this.#cache.get(recordKey);
+    if (held?.kind === 'pending') {
+      const { bytes, stored } = held;
       return bytes === undefined ? absent : { kind: 'found', record: decodeRecord(bytes), bytes, stored };
     }
     if (held === undefined || !this.#changes.isWalked(partition))
@@ -136,9 +131,9 @@ export class PendingRecords {
   /** Like `current`, but doesn't decode, so it works for any kind of record. Throws EngineError. */
   newest({ partition, recordKey }: RecordPlace): NewestRecord {
     this.#enterNew(partition);
-    const held = this.#cache.get(nameOf(recordKey));
-    if (held?.change !== undefined) {
-      const { bytes, stored } = held.change;
+    const held = this.#cache.get(recordKey);
+    if (held?.kind === 'pending') {
+      const { bytes, stored } = held;
       return bytes === undefined ? { kind: 'absent', stored } : { kind: 'found', bytes, stored };
     }
     const isCached = held === undefined || !this.#changes.isWalked(partition);
@@ -151,7 +146,7 @@ export class PendingRecords {
   *changesIn(partition: PartitionId): Iterable<PendingChange> {
     this.#enterNew(partition);
     for (const pending of this.#queued)
-      if (pending.place.partition === partition && pending.held.change === pending) yield pending;
+      if (pending.place.partition === partition && this.#cache.isLatest(pending)) yield pending;
   }
 
   /** Returns the decoded record that readers see, ignoring pending changes. Throws EngineError. */
@@ -172,20 +167,22 @@ export class PendingRecords {
 
   /** Like `stored`, but doesn't decode. Throws EngineError. */
   read(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
-    return this.#read(partition, recordKey, this.#cache.get(nameOf(recordKey)));
+    return this.#read(partition, recordKey, this.#cache.get(recordKey));
   }
 
-  #read(partition: PartitionId, recordKey: Uint8Array, held: HeldKey | undefined): ReadRecord {
+  #read(
+    partition: PartitionId,
+    recordKey: Uint8Array,
+    held: PendingChange | CachedRecord | undefined,
+  ): ReadRecord {
     if (this.#records.failure !== undefined) throw this.#records.failure;
-    if (held?.record !== undefined) return held.record;
-    const name = nameOf(recordKey);
+    if (held?.kind === 'found') return held;
     const stored = this.#records.read(partition, recordKey);
-    if (stored.kind === 'damaged') this.#rememberCorruption(name);
+    if (stored.kind === 'damaged') this.#rememberCorruption(nameOf(recordKey));
     if (stored.kind !== 'found') return stored;
-    const cached = new CachedRecord(stored.record);
     // Don't cache the record while a change is pending, because it may be about to go stale.
-    if (held === undefined) this.#cache.add(name, cached);
-    return cached;
+    if (held === undefined) this.#cache.set(recordKey, stored.record);
+    return new CachedRecord(stored.record);
   }
 
   #rememberCorruption(name: string): void {
@@ -211,24 +208,24 @@ export class PendingRecords {
    * or corrupt data while other replicas can still repair it. Throws EngineError.
    */
   readDisk(partition: PartitionId, recordKey: Uint8Array): ReadRecord {
-    this.#cache.delete(nameOf(recordKey));
+    this.#cache.evict(recordKey);
     return this.read(partition, recordKey);
   }
 
   /**
    * Makes `bytes` the key's current record, and resolves when the record is stored. The caller must not modify `bytes`. `current`
-   * must come from `current()` or `newest()` in the same synchronous step. Set `lasting` if the bytes are not a slice of a larger
-   * buffer and can be cached without a copy. Set `unread` to bypass the cache for a record that won't be read soon.
+   * must come from `current()` or `newest()` in the same synchronous step. Set `unread` to bypass the cache for a record that
+   * won't be read soon.
    */
   write(
     place: RecordPlace,
     current: CurrentRecord | NewestRecord,
     bytes: Uint8Array,
-    options: { readonly sync: boolean; readonly lasting?: boolean; readonly unread?: boolean },
+    options: { readonly sync: boolean; readonly unread?: boolean },
   ): Promise<void> {
     this.#changes.changed(place, bytesOf(current), bytes, options.sync);
     const stored = this.#records.write(place.partition, place.recordKey, bytes, options);
-    this.#keep(place, bytes, stored, options);
+    this.#keep(place, bytes, stored, options.unread);
     return stored;
   }
 
@@ -262,7 +259,7 @@ export class PendingRecords {
     if (entered.length === 0) return;
     this.#new = this.#new.filter((each) => !entered.includes(each));
     for (const { stored, records } of entered)
-      for (const { place, bytes } of records) this.#keep(place, bytes, stored, { unread: true });
+      for (const { place, bytes } of records) this.#keep(place, bytes, stored, true);
   }
 
   /**
@@ -270,10 +267,9 @@ export class PendingRecords {
    * EngineError. The removal is not fsynced, and is redone if a crash undoes it.
    */
   remove(place: RecordPlace, mayRemove: (record: VersionedRecord) => boolean): RemovedRecord {
-    const name = nameOf(place.recordKey);
     if (this.has(place.recordKey)) return { kind: 'kept' };
     // Bypass the cache. If the record is corrupt on disk, it must be repaired before it can be considered for removal.
-    this.#cache.delete(name);
+    this.#cache.evict(place.recordKey);
     const current = this.stored(place.partition, place.recordKey);
     if (current.kind === 'absent') return { kind: 'absent' };
     if (current.kind === 'damaged' || !mayRemove(current.record)) return { kind: 'kept' };
@@ -288,7 +284,7 @@ export class PendingRecords {
   /** Returns true if the record is corrupt on disk and no pending change will replace it. Throws EngineError. */
   isCorrupt({ partition, recordKey }: RecordPlace): boolean {
     if (this.has(recordKey)) return false;
-    this.#cache.delete(nameOf(recordKey));
+    this.#cache.evict(recordKey);
     return this.stored(partition, recordKey).kind === 'damaged';
   }
 
@@ -309,25 +305,17 @@ export class PendingRecords {
     return stored;
   }
 
-  #keep(
-    place: RecordPlace,
-    bytes: Uint8Array | undefined,
-    stored: Promise<void>,
-    { lasting = false, unread = false }: { readonly lasting?: boolean; readonly unread?: boolean } = {},
-  ): void {
-    const held = this.#cache.held(nameOf(place.recordKey));
-    const pending: Pending = { held, place, bytes, stored, lasting, unread };
+  #keep(place: RecordPlace, bytes: Uint8Array | undefined, stored: Promise<void>, unread = false): void {
+    const pending: Pending = { kind: 'pending', name: nameOf(place.recordKey), place, bytes, stored, unread };
     this.#cache.begin(pending);
     this.#queued.add(stored, pending);
   }
 
   #ended(pending: Pending, error: unknown): void {
-    const { held, bytes, lasting, unread } = pending;
     // If the key has a newer pending change, cache nothing, because the disk may hold either version.
-    if (held.change !== pending) return;
+    if (!this.#cache.isLatest(pending)) return;
     // It's safe to drop a failed change. The store rejects all operations after a failure, so no later write can build on it.
-    const isKept = error === undefined && bytes !== undefined && !unread;
-    this.#cache.end(pending, isKept ? new CachedRecord(lasting ? bytes : new Uint8Array(bytes)) : undefined);
+    this.#cache.end(pending, error === undefined && !pending.unread ? pending.bytes : undefined);
   }
 }
 

@@ -8,8 +8,9 @@ import { updateState } from '../core/crdt/typed-state.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
+import { CachedRecord } from './cached-record.ts';
 import { PendingRecords, type Records } from './pending-records.ts';
-import { CachedRecord, RecordCache } from './record-cache.ts';
+import { RecordCache } from './record-cache.ts';
 
 const p1 = partitionId(1);
 
@@ -162,7 +163,11 @@ test('after a failed write, cached reads fail too and the unstored record is not
   await disk.fail();
   const { reads } = disk;
   for (const key of ['a', 'b']) expect(() => counterOf(pending, key)).toThrow('no space');
-  expect([disk.reads, cache.get('a'), cache.get('b')]).toEqual([reads, undefined, expect.anything()]);
+  expect([disk.reads, cache.get(Buffer.from('a')), cache.get(Buffer.from('b'))]).toEqual([
+    reads,
+    undefined,
+    expect.anything(),
+  ]);
 });
 
 test('bypasses the cache for anti-entropy and for writes during a partition scan', async () => {
@@ -241,7 +246,7 @@ test.each([0, 64 * 1024])('a cache of %i bytes never evicts a pending change', a
   const cache = new RecordCache(bytesMax);
   const pending = pendingOf(disk, cache);
   void put(pending, 'a', 1);
-  for (let i = 0; i < 1_000; i++) cache.add(`key-${i}`, new CachedRecord(new Uint8Array(100)));
+  for (let i = 0; i < 1_000; i++) cache.set(Buffer.from(`key-${i}`), new Uint8Array(100));
   expect(pending.current(p1, Buffer.from('a'))).toMatchObject({ kind: 'found', record: recordOf(1) });
   void put(pending, 'a', 2);
   expect([...pending.changesIn(p1)]).toMatchObject([{ bytes: encodeRecord(recordOf(2), crc32) }]);
@@ -255,43 +260,43 @@ test.each([0, 64 * 1024])('a cache of %i bytes never evicts a pending change', a
 
 test('keeps recently used records, stays within its limit and skips large records', () => {
   const cache = new RecordCache(64 * 1024);
-  cache.add('asked for', new CachedRecord(new Uint8Array(100)));
+  cache.set(Buffer.from('asked for'), new Uint8Array(100));
   for (let i = 0; i < 1_000; i++) {
-    cache.add(`key-${i}`, new CachedRecord(new Uint8Array(100)));
-    expect(cache.get('asked for')).toBeDefined();
+    cache.set(Buffer.from(`key-${i}`), new Uint8Array(100));
+    expect(cache.get(Buffer.from('asked for'))).toBeDefined();
     expect(cache.bytes).toBeLessThanOrEqual(64 * 1024);
   }
-  expect(cache.get('key-1')).toBeUndefined();
-  expect(cache.get('key-999')).toBeDefined();
-  cache.add('large', new CachedRecord(new Uint8Array(10_000)));
-  expect(cache.get('large')).toBeUndefined();
+  expect(cache.get(Buffer.from('key-1'))).toBeUndefined();
+  expect(cache.get(Buffer.from('key-999'))).toBeDefined();
+  cache.set(Buffer.from('large'), new Uint8Array(10_000));
+  expect(cache.get(Buffer.from('large'))).toBeUndefined();
   const off = new RecordCache(0);
-  off.add('a', new CachedRecord(new Uint8Array(1)));
-  expect([off.get('a'), off.bytes]).toEqual([undefined, 0]);
+  off.set(Buffer.from('a'), new Uint8Array(1));
+  expect([off.get(Buffer.from('a')), off.bytes]).toEqual([undefined, 0]);
   expect(() => new CachedRecord(Uint8Array.of(1, 2, 3)).decoded).toThrow(MalformedError);
 });
 
 test('evicts all matching records while others are accessed and added concurrently', async () => {
-  const record = new CachedRecord(encodeRecord(recordOf(1), crc32));
-  const cache = new RecordCache(4_000 * 600);
+  const record = encodeRecord(recordOf(1), crc32);
+  const cache = new RecordCache(4_000 * 120);
   const gone = Array.from({ length: 2_500 }, (_, at) => `gone-${at}`);
   for (const [at, name] of gone.entries()) {
-    cache.add(name, record);
-    cache.add(`kept-${at}`, record);
+    cache.set(Buffer.from(name), record);
+    cache.set(Buffer.from(`kept-${at}`), record);
   }
-  const held = gone.filter((name) => cache.get(name)?.record !== undefined);
+  const held = gone.filter((name) => cache.get(Buffer.from(name)) !== undefined);
   expect(held.length).toBeGreaterThan(1_000);
   let turns = 0;
   const nextTurn = async (): Promise<void> => {
     turns++;
     for (let at = 0; at < 300; at++) {
-      cache.add(`new-${turns}-${at}`, record);
-      cache.get(gone[(turns * 977 + at * 7) % gone.length] as string);
+      cache.set(Buffer.from(`new-${turns}-${at}`), record);
+      cache.get(Buffer.from(gone[(turns * 977 + at * 7) % gone.length] as string));
     }
   };
   await cache.forget((recordKey) => Buffer.from(recordKey).toString().startsWith('gone'), nextTurn);
   expect(turns).toBeGreaterThan(5);
-  expect(gone.filter((name) => cache.get(name) !== undefined)).toEqual([]);
+  expect(gone.filter((name) => cache.get(Buffer.from(name)) !== undefined)).toEqual([]);
 });
 
 test('all lookups of pending changes see bulk-written records', async () => {
@@ -361,4 +366,32 @@ test.each([
   const [first, second] = [cached.decoded, cached.decoded];
   expect(first).toEqual(second);
   expect(first === second).toBe(isKept);
+});
+
+test('a record with a 100-byte value takes less than 300 bytes', () => {
+  const cache = new RecordCache(4 * 2 ** 20);
+  const keys = Array.from({ length: 20_000 }, (_, at) => Buffer.from(`users\0${String(at).padStart(16)}`));
+  for (const key of keys) cache.set(key, new Uint8Array(184));
+  expect(cache.bytes).toBeLessThanOrEqual(4 * 2 ** 20);
+  expect(keys.filter((key) => cache.get(key) !== undefined).length).toBeGreaterThan((4 * 2 ** 20) / 300);
+});
+
+test('keeps hot and large records as objects until they are overwritten', () => {
+  const cache = new RecordCache(2 ** 20);
+  const [hot, large] = [Buffer.from('hot'), Buffer.from('large')];
+  cache.set(hot, Uint8Array.of(1));
+  cache.set(large, new Uint8Array(10_000));
+  expect(cache.get(hot)).not.toBe(cache.get(hot));
+  for (const key of [hot, large]) {
+    expect(cache.get(key)).toBe(cache.get(key));
+    cache.set(key, Uint8Array.of(2));
+    expect(cache.get(key)).toMatchObject({ record: Uint8Array.of(2) });
+  }
+});
+
+test('overwriting one key does not evict the others', () => {
+  const cache = new RecordCache(64 * 1024);
+  cache.set(Buffer.from('other'), new Uint8Array(100));
+  for (let i = 0; i < 5_000; i++) cache.set(Buffer.from('busy'), new Uint8Array(100 - (i % 20)));
+  expect(cache.get(Buffer.from('other'))).toBeDefined();
 });

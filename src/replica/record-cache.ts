@@ -1,74 +1,42 @@
 /**
- * Caches stored records and pending changes in one table, because each write needs both. A hit saves an engine read and a checksum.
+ * Caches stored records, and tracks each key's latest pending change. A hit saves an engine read and a checksum.
  * src/replica/pending-records.ts keeps the cache consistent with the disk.
  *
- * The cache approximates LRU with two generations, because exact LRU would double the cost of a read. Accessed records move to the
- * young generation. When the young generation fills up, it replaces the old one.
+ * Records are kept as bytes in a `FlatMap`, and a hit returns a copy. Two kinds of records are kept as objects: large records,
+ * which would be expensive to copy, and a few hot records, which would be decoded and hashed over and over.
+ *
+ * Eviction is first in, first out, with a second chance for records that have been used (CLOCK: Corbató, 1968).
  */
 
-import type { VersionedRecord } from '../core/causality/record.ts';
-import { sizeOf } from '../core/crdt/fields.ts';
+import { noEntry } from '../core/flat-index.ts';
+import { chunkBytesMax, FlatMap, flatBytesMax } from '../core/flat-map.ts';
 import type { PartitionId } from '../core/identity.ts';
-import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
-import { deathOfEncoded } from '../core/repair/tombstone.ts';
-import { digestName64 } from '../env/xxhash.ts';
+import { bytesOfName, nameOf } from '../env/key-name.ts';
+import { CachedRecord } from './cached-record.ts';
 
-/** A stored record. Small records also cache their decoded form. */
-export class CachedRecord {
-  readonly kind = 'found';
-  /** The stored bytes, which must not be modified. */
-  readonly record: Uint8Array;
-  #decoded: VersionedRecord | undefined;
-  #digest: string | undefined;
-  #isPerishable: boolean | undefined;
-
-  constructor(record: Uint8Array) {
-    this.record = record;
-  }
-
-  /** The record's digest, which replicas use to compare their copies. */
-  get digest(): string {
-    this.#digest ??= digestName64(this.record);
-    return this.#digest;
-  }
-
-  /** True if every version has a TTL or is a deletion, so the record can eventually be garbage-collected. Throws MalformedError. */
-  get isPerishable(): boolean {
-    this.#isPerishable ??= deathOfEncoded(this.record) !== undefined;
-    return this.#isPerishable;
-  }
-
-  /** The decoded record, whose values alias the stored bytes. Throws MalformedError. */
-  get decoded(): VersionedRecord {
-    const decoded = this.decodedOnce();
-    // Cache only small results. Decoded siblings, clocks and sets are many times larger than their encoding, and the cache's size
-    // limit counts only the encoded bytes.
-    const { versions, clock, state } = decoded;
-    const isSmall = versions.length <= 1 && clock.length <= clockKeptMax;
-    if (isSmall && (state === undefined || sizeOf(state.fields) <= membersKeptMax)) this.#decoded = decoded;
-    return decoded;
-  }
-
-  /**
-   * Decodes the record without caching the result. Use this when the record is about to be replaced, because keeping the decoded
-   * objects alive would cost more in garbage collection than decoding again. Throws MalformedError.
-   */
-  decodedOnce(): VersionedRecord {
-    return this.#decoded ?? decodeShownRecord(this.record);
-  }
-}
-
-/** The maximum vector clock length of a record that is cached in decoded form. */
-const clockKeptMax = 8;
-/** The maximum number of fields and members of a CRDT that is cached in decoded form. */
-const membersKeptMax = 8;
-/** The approximate overhead of an entry, on top of its key and record bytes. */
-const entryBytes = 512;
+/** Larger records are kept as objects. */
+const flatRecordBytesMax = 4 * 1024;
+/** An upper bound on the heap memory of a `CachedRecord` with its digest and decoded form. */
+const objectBytes = 4 * 1024;
+/** A record is hot if two hits on it are at most this many lookups apart, with no write in between. */
+const hotLookupsMax = 256;
+/** The limits on the memory of the hot records, in bytes and as a share of the cache. */
+const hotBytesMax = 4 * 2 ** 20;
+const hotShareMax = 1 / 16;
+/** The maximum number of second chances per insertion. It bounds the pause when every cached record has been used. */
+const secondChancesMax = 1_024;
 /** The number of keys that `forget` checks per event-loop iteration. */
-const namesPerTurn = 500;
+const keysPerIteration = 500;
 /** Records larger than this share of the cache are not cached, because they would evict too many others. */
 const shareMax = 1 / 32;
+/** The allowance for an entry's overhead when a record is checked against `shareMax`. */
+const entryBytesMax = 512;
+
+/** Each entry has one number. It is the lookup count at the entry's last hit, or one of the two values below. */
+const lastHit = 0;
+const unused = 0;
+const overwritten = Number.NEGATIVE_INFINITY;
 
 /** The subset of `PlacedKey` that this layer needs. */
 export interface RecordPlace {
@@ -78,78 +46,73 @@ export interface RecordPlace {
 
 /** A change that is queued but not yet on disk. */
 export interface PendingChange {
-  readonly held: HeldKey;
+  readonly kind: 'pending';
+  /** The result of `nameOf` for the record key. */
+  readonly name: string;
   readonly place: RecordPlace;
   /** `undefined` for a removal. */
   readonly bytes: Uint8Array | undefined;
   readonly stored: Promise<void>;
 }
 
-/** A cache entry, which holds either the key's latest pending change or its stored record. */
-export interface HeldKey {
-  readonly change: PendingChange | undefined;
-  readonly record: CachedRecord | undefined;
-}
-
-class Entry implements HeldKey {
-  readonly name: string;
-  generation: Generation;
-  change: PendingChange | undefined;
-  record: CachedRecord | undefined;
-
-  constructor(name: string, generation: Generation) {
-    this.name = name;
-    this.generation = generation;
-  }
-}
-
-class Generation {
-  readonly entries = new RenewedMap<string, Entry>();
-  /** The size of the cached records. */
+/** Records that are kept as objects, by entry. */
+class RecordObjects {
+  readonly #records = new Map<number, CachedRecord>();
   bytes = 0;
-  changes = 0;
 
-  add(entry: Entry): void {
-    entry.generation = this;
-    this.entries.set(entry.name, entry);
-    this.#count(entry, 1);
+  get(entry: number): CachedRecord | undefined {
+    return this.bytes === 0 ? undefined : this.#records.get(entry);
   }
 
-  delete(entry: Entry): void {
-    this.entries.delete(entry.name);
-    this.#count(entry, -1);
+  add(entry: number, record: CachedRecord): void {
+    this.#records.set(entry, record);
+    this.bytes += objectBytes + record.record.buffer.byteLength;
   }
 
-  #count({ name, change, record }: Entry, sign: 1 | -1): void {
-    if (change !== undefined) this.changes += sign;
-    if (record !== undefined) this.bytes += sign * bytesOf(name, record);
+  take(entry: number): CachedRecord | undefined {
+    const record = this.get(entry);
+    if (record === undefined) return undefined;
+    this.#records.delete(entry);
+    this.bytes -= objectBytes + record.record.buffer.byteLength;
+    return record;
   }
 }
 
+/**
+ * A record of up to 4 KiB takes 24 bytes plus its record key and its encoding, each rounded up to a multiple of 8. The index adds 16
+ * to 32 bytes. For a 100-byte value, that is about 260 bytes, all outside the JavaScript heap. A larger or hot record counts 4 KiB
+ * more for its objects. `bytes` includes all of this and any unused space, and never exceeds the limit.
+ */
 export class RecordCache {
-  readonly #generationBytesMax: number;
-  readonly #recordBytesMax: number;
+  readonly #bytesMax: number;
   readonly #misses: () => boolean;
-  #young = new Generation();
-  #old = new Generation();
+  /** A pending change hides the key's entry until `end` overwrites or deletes the entry. */
+  readonly #changes = new RenewedMap<string, PendingChange>();
+  /** The entry of a large record has an empty value. */
+  readonly #entries: FlatMap;
+  readonly #large = new RecordObjects();
+  #hot = new RecordObjects();
+  /** The number of `forget` calls in progress. */
+  #scans = 0;
   #found = 0;
   #missed = 0;
 
   /** A `bytesMax` of 0 disables record caching. `misses` forces a cache miss whenever it returns true. */
   constructor(bytesMax: number, misses: () => boolean = () => false) {
-    this.#generationBytesMax = bytesMax / 2;
-    this.#recordBytesMax = bytesMax * shareMax;
+    this.#bytesMax = bytesMax;
     this.#misses = misses;
+    const chunkBytes = Math.min(chunkBytesMax, Math.floor(bytesMax / 16));
+    this.#entries = new FlatMap({ numbers: 1, chunkBytes, nameOf });
   }
 
-  /** The approximate size of the cached records. */
+  /** The memory that the cached records take. It excludes pending changes, which can't be evicted. */
   get bytes(): number {
-    return this.#young.bytes + this.#old.bytes;
+    return this.#entries.bytes + this.#large.bytes + this.#hot.bytes;
   }
 
   /** The number of keys with a pending change. */
   get changes(): number {
-    return this.#young.changes + this.#old.changes;
+    return this.#changes.size;
   }
 
   /** The numbers of cache hits and misses. */
@@ -157,107 +120,132 @@ export class RecordCache {
     return { found: this.#found, missed: this.#missed };
   }
 
-  get(name: string): HeldKey | undefined {
+  /** Returns the key's latest pending change, or else its cached record. Copy a small record's bytes to keep them for long. */
+  get(recordKey: Uint8Array): PendingChange | CachedRecord | undefined {
     // Fault injection point. Safe because the disk holds the same record.
-    if (this.#misses()) this.delete(name);
-    const entry = this.#entryOf(name);
-    if (entry?.record === undefined) this.#missed++;
-    else this.#found++;
-    return entry;
+    if (this.#misses()) this.evict(recordKey);
+    const change = this.#changes.size === 0 ? undefined : this.#changes.get(nameOf(recordKey));
+    const entry = change === undefined ? this.#entries.find(recordKey) : noEntry;
+    if (entry === noEntry) {
+      this.#missed++;
+      return change;
+    }
+    const lookups = ++this.#found + this.#missed;
+    const before = this.#entries.number(entry, lastHit);
+    this.#entries.setNumber(entry, lastHit, lookups);
+    const kept = this.#hot.get(entry) ?? this.#large.get(entry);
+    if (kept !== undefined) return kept;
+    const bytes = this.#entries.value(entry);
+    const isHot = before !== unused && lookups - before <= hotLookupsMax;
+    return isHot ? this.#keepHot(entry, bytes) : new CachedRecord(bytes);
   }
 
-  #entryOf(name: string): Entry | undefined {
-    const young = this.#young.entries.get(name);
-    if (young !== undefined) return young;
-    const old = this.#old.entries.get(name);
-    if (old === undefined) return undefined;
-    this.#old.delete(old);
-    this.#young.add(old);
-    this.#renewWhenFull();
-    return old;
+  #keepHot(entry: number, bytes: Uint8Array): CachedRecord {
+    const bytesMax = Math.min(hotBytesMax, this.#bytesMax * hotShareMax) - objectBytes - bytes.length;
+    if (bytesMax < 0) return new CachedRecord(bytes);
+    // Start over instead of tracking which record is the coldest. The records that are still hot return at their next hit.
+    if (this.#hot.bytes > bytesMax) this.#hot = new RecordObjects();
+    const record = new CachedRecord(new Uint8Array(bytes));
+    this.#hot.add(entry, record);
+    this.#makeRoom();
+    return record;
   }
 
-  /** Adds a record for a key that has no entry. */
-  add(name: string, record: CachedRecord): void {
-    if (!this.#isKept(record)) return;
-    const entry = new Entry(name, this.#young);
-    entry.record = record;
-    this.#young.add(entry);
-    this.#renewWhenFull();
+  /** Caches the record that is on disk for a key with no pending change. The caller must not modify a large record's bytes. */
+  set(recordKey: Uint8Array, bytes: Uint8Array): void {
+    const entries = this.#entries;
+    const known = entries.find(recordKey);
+    const isSmall = bytes.length <= flatRecordBytesMax;
+    if (known !== noEntry) {
+      this.#dropObjects(known);
+      if (isSmall && entries.setValue(known, bytes)) {
+        entries.setNumber(known, lastHit, overwritten);
+        return;
+      }
+      entries.delete(known);
+    }
+    if (recordKey.length + bytes.length + entryBytesMax > this.#bytesMax * shareMax) return;
+    const entry = entries.add(recordKey, undefined, isSmall ? bytes : undefined);
+    entries.setNumber(entry, lastHit, known === noEntry ? unused : overwritten);
+    if (!isSmall) {
+      // A view would retain its whole buffer. A record from the disk has a buffer of its own, with a checksum after the record.
+      const isView = bytes.buffer.byteLength - bytes.length > entryBytesMax;
+      this.#large.add(entry, new CachedRecord(isView ? new Uint8Array(bytes) : bytes));
+    }
+    this.#makeRoom();
   }
 
   /** Evicts a record, but never a pending change. */
+  evict(recordKey: Uint8Array): void {
+    const entry = this.#entries.find(recordKey);
+    if (entry === noEntry) return;
+    this.#dropObjects(entry);
+    this.#entries.delete(entry);
+  }
+
+  /** Like `evict`, but takes the result of `nameOf`. */
   delete(name: string): void {
-    const entry = this.#young.entries.get(name) ?? this.#old.entries.get(name);
-    if (entry !== undefined && entry.change === undefined) entry.generation.delete(entry);
+    this.evict(bytesOfName(name));
   }
 
-  /** Returns the key's entry for use with `begin`, creating it if necessary. */
-  held(name: string): HeldKey {
-    const known = this.#entryOf(name);
-    if (known !== undefined) return known;
-    const entry = new Entry(name, this.#young);
-    this.#young.add(entry);
-    return entry;
-  }
-
-  /** Replaces the key's entry with a pending change until `end` is called. */
+  /** Makes `change` the key's latest pending change until `end` is called. */
   begin(change: PendingChange): void {
-    const entry = change.held as Entry;
-    const { generation, name, record } = entry;
-    if (record !== undefined) generation.bytes -= bytesOf(name, record);
-    if (entry.change === undefined) generation.changes++;
-    entry.record = undefined;
-    entry.change = change;
+    this.#changes.set(change.name, change);
   }
 
-  /** Marks a key's latest pending change as complete. Pass the newly stored record as `record` to cache it. */
-  end({ held }: PendingChange, record: CachedRecord | undefined): void {
-    const entry = held as Entry;
-    const { generation, name } = entry;
-    if (record === undefined || !this.#isKept(record)) {
-      generation.delete(entry);
-      return;
-    }
-    generation.changes--;
-    generation.bytes += bytesOf(name, record);
-    entry.change = undefined;
-    entry.record = record;
-    this.#renewWhenFull();
+  isLatest(change: PendingChange): boolean {
+    return this.#changes.get(change.name) === change;
   }
 
-  #isKept({ record }: CachedRecord): boolean {
-    return record.length + entryBytes <= this.#recordBytesMax;
-  }
-
-  #renewWhenFull(): void {
-    if (this.#young.bytes <= this.#generationBytesMax) return;
-    const next = new Generation();
-    // Keep any pending changes from the generation that is being dropped. There are rarely any, because most disk writes finish
-    // long before their generation is dropped.
-    if (this.#old.changes > 0)
-      for (const entry of this.#old.entries.values()) if (entry.change !== undefined) next.add(entry);
-    this.#old = this.#young;
-    this.#young = next;
+  /** Marks a key's latest pending change as complete. Pass the newly stored record as `bytes` to cache it. */
+  end({ name, place }: PendingChange, bytes: Uint8Array | undefined): void {
+    this.#changes.delete(name);
+    if (bytes === undefined) this.evict(place.recordKey);
+    else this.set(place.recordKey, bytes);
   }
 
   /** Evicts the records that match `isGone`, calling `nextTurn` periodically to yield. Records added concurrently may remain. */
   async forget(isGone: (recordKey: Uint8Array) => boolean, nextTurn: () => Promise<void>): Promise<void> {
-    const walked = new Set<Generation>();
-    let polls = 0;
-    for (;;) {
-      // Scan the old generation first, because records only move from old to young.
-      const generation = [this.#old, this.#young].find((one) => !walked.has(one));
-      if (generation === undefined) return;
-      walked.add(generation);
-      for (const name of generation.entries.keys()) {
-        if (polls++ % namesPerTurn === 0) await nextTurn();
-        if (isGone(Buffer.from(name, 'latin1'))) this.delete(name);
+    this.#scans++;
+    try {
+      let checked = 0;
+      for (const recordKey of this.#entries.keys()) {
+        if (checked++ % keysPerIteration === 0) await nextTurn();
+        if (isGone(recordKey)) this.evict(recordKey);
       }
+    } finally {
+      this.#scans--;
     }
   }
-}
 
-function bytesOf(name: string, { record }: CachedRecord): number {
-  return entryBytes + name.length + record.length;
+  #dropObjects(entry: number): void {
+    this.#hot.take(entry);
+    this.#large.take(entry);
+  }
+
+  #isOverLimit(): boolean {
+    const entries = this.#entries;
+    // Leave room for the next chunk, so that a full cache reuses its oldest chunk instead of allocating one.
+    return this.bytes + entries.nextChunkBytes > this.#bytesMax || entries.bytes > flatBytesMax;
+  }
+
+  #makeRoom(): void {
+    const entries = this.#entries;
+    // A second chance moves the entry, which would hide it from a scan.
+    let chances = this.#scans === 0 ? secondChancesMax : 0;
+    while (this.#isOverLimit()) {
+      const entry = entries.oldest();
+      // `oldest` may have released enough memory.
+      if (entry === noEntry || !this.#isOverLimit()) return;
+      this.#hot.take(entry);
+      const large = this.#large.take(entry);
+      if (entries.number(entry, lastHit) === unused || chances-- <= 0) {
+        entries.delete(entry);
+        continue;
+      }
+      const moved = entries.moveToEnd(entry);
+      entries.setNumber(moved, lastHit, unused);
+      if (large !== undefined) this.#large.add(moved, large);
+    }
+  }
 }

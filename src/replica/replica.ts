@@ -3,6 +3,7 @@
  * in core/causality. This class applies each result atomically (pending-records.ts) and stores it before acknowledging it.
  */
 
+import { copyBytes } from '../core/byte-slab.ts';
 import { type Dot, type HybridClock, type OwnReplica, sameClock, sameDot } from '../core/causality/clocks.ts';
 import { type ClientIntent, decide } from '../core/causality/coordinated-update.ts';
 import { exceedsBounds, type WriteDecision } from '../core/causality/coordinated-write.ts';
@@ -238,8 +239,7 @@ export class Replica {
     if (current.kind !== 'found') return;
     const record = this.#deps.closeEpochs(current.record);
     if (record === current.record) return;
-    const how = { sync: false, lasting: false };
-    await this.#pending.write(key, current, encodeRecord(record, crc32), how);
+    await this.#pending.write(key, current, encodeRecord(record, crc32), { sync: false });
   }
 
   /** Like `queueMerge`, but resolves when the record is stored and reports all errors as rejections. */
@@ -266,7 +266,7 @@ export class Replica {
     options: MergeOptions,
   ): Queued<MergedRecord> | Promise<Queued<MergedRecord>> {
     // Copy the bytes, because they belong to a network frame and the record may be cached.
-    const bytes = options.unread ? received : new Uint8Array(received);
+    const bytes = options.unread ? received : copyBytes(received);
     const incoming = decodeRecord(bytes, crc32);
     if (this.#deps.identity.epochsLeft > 0) return this.#merge(key, bytes, incoming, options);
     return this.#mergeLater(key, bytes, incoming, options);
@@ -321,11 +321,10 @@ export class Replica {
     // If the merged record is identical to the incoming one, reuse the incoming bytes instead of encoding it again.
     const isIncoming = merged === incoming;
     const next = isIncoming ? bytes : changed ? encodeRecord(merged, crc32) : (held?.bytes ?? bytes);
-    const how = { sync: options.sync, lasting: isIncoming, unread: options.unread ?? false };
     // Rewrite an unchanged record if the caller wants an fsync, because the earlier write may have been buffered.
     const stored =
       changed || options.sync || !this.#isStored(key, held)
-        ? this.#pending.write(key, current, next, how)
+        ? this.#pending.write(key, current, next, options)
         : held?.stored;
     // Equal clocks mean that both sides have seen the same writes.
     const hasReplaced =

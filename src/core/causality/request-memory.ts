@@ -13,6 +13,9 @@
 
 import type { Crc32 } from '../binary.ts';
 import type { KnownUpdate } from '../crdt/known-update.ts';
+import { noEntry } from '../flat-index.ts';
+import { chunkBytesMax, FlatMap } from '../flat-map.ts';
+import type { ReplicaId } from '../identity.ts';
 import type { ConflictPolicy } from '../layout/bucket.ts';
 import {
   clockHash,
@@ -57,35 +60,48 @@ export interface RequestMemoryDependencies {
   readonly nameOf: (bytes: Uint8Array) => string;
 }
 
-interface Entry extends RememberedAttempt {
-  readonly name: string;
-  readonly atMs: number;
-  /** The attempts after the first, which are rare. */
-  retries: RememberedAttempt[] | undefined;
-}
+/** The positions of an entry's numbers. They hold the request's first attempt and the time at which it was cached. */
+const field = {
+  replica: 0,
+  epoch: 1,
+  counter: 2,
+  clockHash: 3,
+  fingerprint: 4,
+  writtenAt: 5,
+  atMs: 6,
+} as const;
+const numbers = Object.keys(field).length;
 
 /** The maximum number of attempts cached per request. A replica creates at most one, unless it loses the key's record. */
 const attemptsMax = 16;
 const none: readonly never[] = [];
 
+/**
+ * A request takes 88 bytes plus its record key (the bucket name, one byte and the key) rounded up to a multiple of 8. The index adds
+ * 16 to 32 bytes. With a record key of 24 bytes, 100,000 requests take 13.5 MB, all of it outside the JavaScript heap. A further
+ * attempt at a request is rare, and takes about 200 bytes on the heap.
+ */
 export class RequestMemory {
   readonly #deps: RequestMemoryDependencies;
   readonly #options: RequestMemoryOptions;
-  readonly #entries = new Map<string, Entry>();
-  /**
-   * The eviction queue, with its head at `#oldest`. Finding the oldest entry by iterating over the Map would have to skip all its
-   * deleted slots, which takes longer than a write.
-   */
-  #byAge: Entry[] = [];
-  #oldest = 0;
+  /** The key of an entry is the request ID followed by the record key. */
+  readonly #entries: FlatMap;
+  /** The attempts after the first, by entry. */
+  readonly #retries = new Map<number, RememberedAttempt[]>();
 
   constructor(dependencies: RequestMemoryDependencies, options: RequestMemoryOptions) {
     this.#deps = dependencies;
     this.#options = options;
+    this.#entries = new FlatMap({ numbers, chunkBytes: chunkBytesMax, nameOf: dependencies.nameOf });
   }
 
   get size(): number {
     return this.#entries.size;
+  }
+
+  /** The memory that the first attempts take. */
+  get bytes(): number {
+    return this.#entries.bytes;
   }
 
   get isFull(): boolean {
@@ -114,40 +130,29 @@ export class RequestMemory {
     fingerprint?: number,
   ): void {
     if (requestId === undefined) return;
-    const name = this.#nameOf(recordKey, requestId);
-    const known = this.#entries.get(name);
-    if (known === undefined || this.#isTooOld(known)) {
-      const atMs = this.#deps.monotonicMs();
-      const entry: Entry = {
-        name,
-        dot,
-        clockHash: clockHash(clock),
-        fingerprint: fingerprint ?? this.fingerprint(value),
-        writtenAt,
-        atMs,
-        retries: undefined,
-      };
-      this.#entries.set(name, entry);
-      this.#byAge.push(entry);
-      this.#expire(atMs);
-      return;
-    }
-    if (sameDot(known.dot, dot)) return;
-    known.retries ??= [];
-    if (known.retries.length + 1 >= attemptsMax || known.retries.some((retry) => sameDot(retry.dot, dot)))
-      return;
-    known.retries.push({
+    const known = this.#entries.find(requestId, recordKey);
+    const isKnown = known !== noEntry && !this.#isTooOld(known);
+    if (isKnown && sameDot(this.#dotOf(known), dot)) return;
+    const attempt = {
       dot,
       clockHash: clockHash(clock),
       fingerprint: fingerprint ?? this.fingerprint(value),
       writtenAt,
-    });
+    };
+    if (!isKnown) {
+      if (known !== noEntry) this.#delete(known);
+      this.#add(recordKey, requestId, attempt);
+      return;
+    }
+    const retries = this.#retries.get(known) ?? none;
+    if (retries.length + 1 >= attemptsMax || retries.some((retry) => sameDot(retry.dot, dot))) return;
+    this.#retries.set(known, [...retries, attempt]);
   }
 
   attemptsAt(recordKey: Uint8Array, requestId: Uint8Array): readonly RememberedAttempt[] {
     const entry = this.#find(recordKey, requestId);
-    if (entry === undefined) return none;
-    return entry.retries === undefined ? [entry] : [entry, ...entry.retries];
+    if (entry === noEntry) return none;
+    return [this.#firstOf(entry), ...(this.#retries.get(entry) ?? none)];
   }
 
   /**
@@ -160,9 +165,10 @@ export class RequestMemory {
     { clock }: VersionedRecord,
   ): RememberedAttempt | undefined {
     const entry = this.#find(recordKey, requestId);
-    if (entry === undefined) return undefined;
-    let smallest: RememberedAttempt | undefined = covers(clock, entry.dot) ? entry : undefined;
-    for (const retry of entry.retries ?? none) {
+    if (entry === noEntry) return undefined;
+    const first = this.#firstOf(entry);
+    let smallest = covers(clock, first.dot) ? first : undefined;
+    for (const retry of this.#retries.get(entry) ?? none) {
       const isSmaller = smallest === undefined || compareDots(retry.dot, smallest.dot) < 0;
       if (isSmaller && covers(clock, retry.dot)) smallest = retry;
     }
@@ -173,31 +179,60 @@ export class RequestMemory {
     return value === undefined ? -1 : this.#deps.crc32(value) * 2 ** 21 + (value.length % 2 ** 21);
   }
 
-  #find(recordKey: Uint8Array, requestId: Uint8Array): Entry | undefined {
-    const entry = this.#entries.get(this.#nameOf(recordKey, requestId));
-    return entry === undefined || this.#isTooOld(entry) ? undefined : entry;
+  #find(recordKey: Uint8Array, requestId: Uint8Array): number {
+    const entry = this.#entries.find(requestId, recordKey);
+    return entry === noEntry || this.#isTooOld(entry) ? noEntry : entry;
   }
 
-  #isTooOld({ atMs }: Entry): boolean {
-    return this.#deps.monotonicMs() - atMs > this.#options.windowMs;
+  #isTooOld(entry: number): boolean {
+    return this.#deps.monotonicMs() - this.#entries.number(entry, field.atMs) > this.#options.windowMs;
   }
 
-  #nameOf(recordKey: Uint8Array, requestId: Uint8Array): string {
-    return this.#deps.nameOf(requestId) + this.#deps.nameOf(recordKey);
+  #dotOf(entry: number): Dot {
+    const entries = this.#entries;
+    return {
+      replica: entries.number(entry, field.replica) as ReplicaId,
+      epoch: entries.number(entry, field.epoch),
+      counter: entries.number(entry, field.counter),
+    };
+  }
+
+  #firstOf(entry: number): RememberedAttempt {
+    const entries = this.#entries;
+    return {
+      dot: this.#dotOf(entry),
+      clockHash: entries.number(entry, field.clockHash),
+      fingerprint: entries.number(entry, field.fingerprint),
+      writtenAt: entries.number(entry, field.writtenAt),
+    };
+  }
+
+  #add(recordKey: Uint8Array, requestId: Uint8Array, attempt: RememberedAttempt): void {
+    const entries = this.#entries;
+    const nowMs = this.#deps.monotonicMs();
+    const entry = entries.add(requestId, recordKey, undefined);
+    entries.setNumber(entry, field.replica, attempt.dot.replica);
+    entries.setNumber(entry, field.epoch, attempt.dot.epoch);
+    entries.setNumber(entry, field.counter, attempt.dot.counter);
+    entries.setNumber(entry, field.clockHash, attempt.clockHash);
+    entries.setNumber(entry, field.fingerprint, attempt.fingerprint);
+    entries.setNumber(entry, field.writtenAt, attempt.writtenAt);
+    entries.setNumber(entry, field.atMs, nowMs);
+    this.#expire(nowMs);
   }
 
   #expire(nowMs: number): void {
+    const entries = this.#entries;
     const oldestMs = nowMs - this.#options.windowMs;
-    for (; this.#oldest < this.#byAge.length; this.#oldest++) {
-      const entry = this.#byAge[this.#oldest] as Entry;
-      // A newer entry has replaced this one.
-      if (this.#entries.get(entry.name) !== entry) continue;
-      if (this.#entries.size <= this.#options.entriesMax && entry.atMs >= oldestMs) break;
-      this.#entries.delete(entry.name);
+    for (let entry = entries.oldest(); entry !== noEntry; entry = entries.oldest()) {
+      if (entries.size <= this.#options.entriesMax && entries.number(entry, field.atMs) >= oldestMs) return;
+      this.#delete(entry);
     }
-    if (2 * this.#oldest <= this.#byAge.length) return;
-    this.#byAge = this.#byAge.slice(this.#oldest);
-    this.#oldest = 0;
+  }
+
+  #delete(entry: number): void {
+    this.#entries.delete(entry);
+    if (this.#retries.size > 0) this.#retries.delete(entry);
   }
 }
 

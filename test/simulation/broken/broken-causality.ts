@@ -182,9 +182,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
       },
       {
         file: requests,
-        was: 'const entry = this.#entries.get(this.#nameOf(recordKey, requestId));',
-        becomes:
-          'if (requestId.length > 0) return undefined;\n    const entry = this.#entries.get(this.#nameOf(recordKey, requestId));',
+        was: 'const entry = this.#entries.find(requestId, recordKey);',
+        becomes: 'const entry = noEntry;',
       },
     ],
   },
@@ -195,8 +194,8 @@ export const brokenCausality: readonly BrokenVersion[] = [
     patches: [
       {
         file: requests,
-        was: 'if (entry === undefined) return none;',
-        becomes: 'if (entry !== undefined || recordKey.length > 0) return none;',
+        was: 'if (entry === noEntry) return none;',
+        becomes: 'if (entry !== noEntry || recordKey.length > 0) return none;',
       },
     ],
   },

@@ -1,0 +1,183 @@
+/** Checks `FlatMap`, and the request memory and record cache that are built on it, against references that use a `Map`. */
+
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { clockHash } from '../../src/core/causality/clocks.ts';
+import { type RememberedAttempt, RequestMemory } from '../../src/core/causality/request-memory.ts';
+import { hashOfWords, noEntry } from '../../src/core/flat-index.ts';
+import { FlatMap } from '../../src/core/flat-map.ts';
+import { partitionId, replicaId } from '../../src/core/identity.ts';
+import { crc32 } from '../../src/env/crc32.ts';
+import { nameOf } from '../../src/env/key-name.ts';
+import { type PendingChange, RecordCache } from '../../src/replica/record-cache.ts';
+
+/** Returns one of many 8-byte keys with the same hash. Its second word cancels the first word's effect on MurmurHash3. */
+function collidingKey(first: number): Uint8Array {
+  const rotated = (word: number, bits: number): number => (word << bits) | (word >>> (32 - bits));
+  const mixed = Math.imul(rotated(Math.imul(first, 0xcc9e_2d51), 15), 0x1b87_3593);
+  const state = (Math.imul(rotated(8 ^ mixed, 13), 5) + 0xe654_6b64) | 0;
+  const second = Math.imul(rotated(Math.imul(state, 0x56ed_309b), 17), 0xdee1_3bb1);
+  return new Uint8Array(Int32Array.of(first, second).buffer);
+}
+
+const keys: readonly Uint8Array[] = [
+  ...Array.from({ length: 40 }, (_, at) => collidingKey(at)),
+  // These keys differ only in their length, which the zero padding must not hide.
+  ...Array.from({ length: 10 }, (_, length) => new Uint8Array(length)),
+  ...Array.from({ length: 30 }, (_, at) => Buffer.from(`key-${at}`.repeat(1 + at))),
+];
+const anyKey = fc.constantFrom(...keys);
+
+function filled(length: number, seed: number): Uint8Array {
+  return new Uint8Array(length).fill(seed).fill(seed + 1, length >> 1);
+}
+
+test('the colliding keys have the same hash', () => {
+  const hashes = keys.slice(0, 40).map((key) => hashOfWords(new Int32Array(key.buffer), 2, key.length));
+  expect(new Set(hashes).size).toBe(1);
+});
+
+test('a flat map behaves like a Map, including its order, even if keys collide', () => {
+  const step = fc.record({
+    kind: fc.constantFrom('set', 'set', 'set', 'set', 'delete', 'move', 'shift'),
+    key: anyKey,
+    length: fc.oneof({ weight: 30, arbitrary: fc.nat(60) }, fc.constantFrom(600, 70_000)),
+  });
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 400, size: 'max' }), (steps) => {
+      const flat = new FlatMap({ numbers: 1, chunkBytes: 512, nameOf });
+      const reference = new Map<string, readonly [number, string]>();
+      const read = (entry: number): readonly [number, string] | undefined =>
+        entry === noEntry ? undefined : [flat.number(entry, 0), nameOf(flat.value(entry))];
+      for (const [at, { kind, key, length }] of steps.entries()) {
+        const name = kind === 'shift' ? (reference.keys().next().value ?? '') : nameOf(key);
+        // Where the key is split must make no difference.
+        let entry =
+          kind === 'shift' ? flat.oldest() : flat.find(key.subarray(0, at % 5), key.subarray(at % 5));
+        const known = reference.get(name);
+        expect(read(entry)).toEqual(known);
+        const value = filled(length, at);
+        const isInPlace = kind === 'set' && entry !== noEntry && flat.setValue(entry, value);
+        if (known !== undefined && !isInPlace) {
+          reference.delete(name);
+          if (kind === 'move') {
+            flat.moveToEnd(entry);
+            reference.set(name, known);
+          } else flat.delete(entry);
+        }
+        if (kind !== 'set') continue;
+        if (!isInPlace) entry = flat.add(key, undefined, value);
+        flat.setNumber(entry, 0, 2 ** 52 + at);
+        reference.set(name, [2 ** 52 + at, nameOf(value)]);
+      }
+      expect([...flat.keys()].map((key) => [nameOf(key), read(flat.find(key))])).toEqual([...reference]);
+      expect(flat.size).toBe(reference.size);
+      for (let entry = flat.oldest(); entry !== noEntry; entry = flat.oldest()) flat.delete(entry);
+      // Only a spare chunk and the smallest index remain.
+      expect(flat.bytes).toBeLessThanOrEqual(512 + 640 + 128);
+    }),
+    { numRuns: 60 },
+  );
+});
+
+test('an iteration yields every key that stays in the map, while chunks are released and reused', () => {
+  const flat = new FlatMap({ numbers: 0, chunkBytes: 512, nameOf });
+  const keyOf = (at: number): Uint8Array => Buffer.from(String(at));
+  let added = 0;
+  for (; added < 1_000; added++) flat.add(keyOf(added), undefined, filled(added % 40, added));
+  const seen = new Set<number>();
+  for (const key of flat.keys()) {
+    expect(flat.find(key)).not.toBe(noEntry);
+    seen.add(Number(nameOf(key)));
+    for (; added < 1_500 && added < 1_000 + 50 * seen.size; added++) {
+      flat.delete(flat.oldest());
+      flat.add(keyOf(added), undefined, filled(added % 50, added));
+    }
+  }
+  expect(Array.from({ length: 500 }, (_, at) => 500 + at).filter((at) => !seen.has(at))).toEqual([]);
+});
+
+test('the request memory remembers the same attempts as a Map', () => {
+  const step = fc.record({
+    request: fc.nat(3),
+    key: fc.constantFrom(...keys.slice(38, 44)),
+    counter: fc.integer({ min: 1, max: 20 }),
+    passedMs: fc.constantFrom(0, 0, 0, 0, 0, 0, 0.5, 30, 100),
+  });
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 200, size: 'max' }), fc.nat(20), (steps, entriesMax) => {
+      let nowMs = 0;
+      const memory = new RequestMemory(
+        { monotonicMs: () => nowMs, crc32, nameOf },
+        { entriesMax, windowMs: 100 },
+      );
+      const reference = new Map<string, { readonly atMs: number; readonly attempts: RememberedAttempt[] }>();
+      for (const [writtenAt, { request, key, counter, passedMs }] of steps.entries()) {
+        nowMs += passedMs;
+        const requestId = new Uint8Array(16).fill(request);
+        const name = `${request} ${nameOf(key)}`;
+        const known = reference.get(name);
+        const attempts = known === undefined || nowMs - known.atMs > 100 ? [] : known.attempts;
+        expect(memory.attemptsAt(key, requestId)).toEqual(attempts);
+
+        const dot = { replica: replicaId(Number.MAX_SAFE_INTEGER), epoch: 2 ** 32 - 1, counter };
+        const value = filled(counter, writtenAt);
+        memory.remember(key, { requestId, dot, clock: [dot], value, writtenAt });
+        if (attempts.length === 0) {
+          reference.delete(name);
+          reference.set(name, { atMs: nowMs, attempts });
+          for (const [oldest, { atMs }] of reference)
+            if (reference.size > entriesMax || nowMs - atMs > 100) reference.delete(oldest);
+        }
+        if (attempts.length < 16 && !attempts.some((attempt) => attempt.dot.counter === counter))
+          attempts.push({
+            dot,
+            clockHash: clockHash([dot]),
+            fingerprint: memory.fingerprint(value),
+            writtenAt,
+          });
+        expect(memory.size).toBe(reference.size);
+      }
+    }),
+    { numRuns: 100 },
+  );
+});
+
+test('the record cache returns the latest change or record or nothing, and stays within its limit', () => {
+  const step = fc.record({
+    kind: fc.constantFrom('write', 'write', 'write', 'begin', 'get', 'get', 'get', 'evict'),
+    key: fc.oneof(anyKey, fc.constantFrom(...keys.slice(0, 3))),
+    length: fc.oneof(fc.nat(200), fc.integer({ min: 3_900, max: 5_000 })),
+  });
+  const limits = fc.constantFrom(0, 20_000, 100_000, 180_000);
+  fc.assert(
+    fc.property(fc.array(step, { maxLength: 500, size: 'max' }), limits, (steps, bytesMax) => {
+      const cache = new RecordCache(bytesMax);
+      const reference = new Map<string, PendingChange | string>();
+      const returned: [Uint8Array, unknown][] = [];
+      for (const [at, { kind, key, length }] of steps.entries()) {
+        const name = nameOf(key);
+        const expected = reference.get(name);
+        if (kind === 'get') {
+          const held = cache.get(key);
+          if (held?.kind === 'found') returned.push([held.record, expected]);
+          else expect(held).toBe(typeof expected === 'string' ? undefined : expected);
+        } else if (kind === 'evict') {
+          cache.evict(key);
+          if (typeof expected === 'string') reference.delete(name);
+        } else {
+          const bytes = filled(length, at);
+          const place = { recordKey: key, partition: partitionId(0) };
+          const change = { kind: 'pending', name, place, bytes, stored: Promise.resolve() } as const;
+          cache.begin(change);
+          if (kind === 'write') cache.end(change, bytes);
+          reference.set(name, kind === 'write' ? nameOf(bytes) : change);
+        }
+        expect(cache.bytes).toBeLessThanOrEqual(bytesMax);
+      }
+      // Compare at the end, because later writes must not change a record that the cache has returned.
+      for (const [record, expected] of returned) expect(nameOf(record)).toBe(expected);
+    }),
+    { numRuns: 60 },
+  );
+});
