@@ -193,6 +193,12 @@ export const brokenRepair: readonly BrokenVersion[] = [
     repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [
       { file: 'src/repair/anti-entropy/exchange-calls.ts', was: 'await store.flush();', becomes: '' },
+      // Saving the watermark also syncs the log, which would hide the bug.
+      {
+        file: 'src/repair/anti-entropy/exchange-calls.ts',
+        was: 'await identity.saveHighWater(identity.highWaterMicros + 1);',
+        becomes: '',
+      },
       {
         file: 'src/repair/anti-entropy/exchange-peer.ts',
         was: 'sync: true, receiverMark: 0',
