@@ -187,6 +187,7 @@ class Simulation {
     const observed = [
       ...cluster.acknowledgements.violations,
       ...cluster.collections.violations,
+      ...cluster.exchanges.violations,
       ...cluster.maps.violations,
       ...(cluster.hints?.violations ?? []),
       ...(cluster.damage?.violations ?? []),

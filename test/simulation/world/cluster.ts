@@ -21,6 +21,7 @@ import { ClientConnection } from './client-connection.ts';
 import { CollectionObserver, heldLongEnoughMs, hybridAheadMs } from './collection-observer.ts';
 import { CorruptionObserver } from './corruption-observer.ts';
 import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-observer.ts';
+import { ExchangeObserver } from './exchange-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';
 import { MapObserver } from './map-observer.ts';
@@ -71,6 +72,7 @@ export class Cluster {
   readonly collections: CollectionObserver;
   /** Absent if hints may expire during the run. */
   readonly hints: HintObserver | undefined;
+  readonly exchanges: ExchangeObserver = new ExchangeObserver(() => this.#nowMs);
   readonly maps: MapObserver;
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
@@ -114,6 +116,7 @@ export class Cluster {
             network: this.#network,
             disk,
             clock,
+            exchanges: this.exchanges,
             onBug,
             onQuarantine: (node) => {
               if (!this.faults.quarantine(node))

@@ -35,10 +35,16 @@ export class DiskState {
   /** The map's keys in byte order. Reset to `undefined` when a key is added or removed. */
   #sorted: string[] | undefined;
   #bytes = 0;
+  #appliedBatches = 0;
 
   /** The total size of all keys and values. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The number of batches ever applied, including those that were lost later. */
+  get appliedBatches(): number {
+    return this.#appliedBatches;
   }
 
   /** The number of batches that a power failure could lose. */
@@ -84,6 +90,7 @@ export class DiskState {
     }
     this.writeBack(nowMicros);
     this.#unsynced.push({ atMicros: nowMicros, replaced });
+    this.#appliedBatches++;
   }
 
   /** Marks as durable the batches that the operating system has written back by now. */

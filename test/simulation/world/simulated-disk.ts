@@ -238,6 +238,11 @@ export class SimulatedDisk {
     return this.#holder?.engine?.isWriting ?? false;
   }
 
+  /** The number of batches ever applied, including those that were lost later. */
+  get appliedBatches(): number {
+    return this.#state.appliedBatches;
+  }
+
   /** The number of batches that a power failure could lose. */
   get unsyncedBatches(): number {
     return this.#state.unsyncedBatches;

@@ -15,6 +15,7 @@ import type { SimulatedClock } from '../kernel/simulated-clock.ts';
 import { SimulatedEnv } from '../kernel/simulated-env.ts';
 import type { RepairPlan } from '../plan/seed-plan.ts';
 import type { SimulatedClientPort } from './client-port.ts';
+import type { ExchangeObserver } from './exchange-observer.ts';
 import { type NodeProgram, type ProgramOf, thisRelease } from './node-program.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -44,6 +45,7 @@ export interface ProcessDependencies {
   readonly network: SimulatedNetwork;
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
+  readonly exchanges: ExchangeObserver;
   /** Called when the node reports an internal error, which no fault should cause. */
   readonly onBug: (node: string, problem: string) => void;
   /** Called when the node quarantines its outdated data and starts empty. */
@@ -171,7 +173,7 @@ export class SimulatedProcess {
   /** Starts the process, unless it is already running. */
   start(): void {
     if (this.#life !== undefined || this.#isOff) return;
-    const { world, network, disk } = this.#deps;
+    const { world, network, disk, exchanges } = this.#deps;
     this.#lives++;
     if (this.#lives > 1) this.restarts++;
     this.startedMs = this.#deps.world.scheduler.nowMicros / 1_000;
@@ -192,7 +194,7 @@ export class SimulatedProcess {
     world.scheduler.at(world.scheduler.nowMicros, owner, eventKind.process, () => {
       const started = this.#startNode(life, program, {
         env,
-        network: network.endpoint(this.id, owner),
+        network: exchanges.watch(this.id, disk, network.endpoint(this.id, owner)),
         openEngine: disk.engineFor(owner),
         quarantine: async (path, stamp) => {
           this.#notify('quarantines its outdated data');
