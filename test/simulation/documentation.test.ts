@@ -37,6 +37,7 @@ const simulatorCheckers = [
   'resources-at-rest',
   'collection-is-safe',
   'hint-kept-until-confirmed',
+  'exchange-ends-durable',
   'failure-noticed',
   'no-false-failure',
 ];

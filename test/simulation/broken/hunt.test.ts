@@ -26,6 +26,8 @@ for (const [index, [version, seed]] of quick.entries()) {
       (await hunt({ version, profile, from: seed, to: seed })) ??
       (await hunt({ version, profile, from: 1, to: 5 * quickMax }));
     expect(sighting?.checkers, 'the planted bug must be detected').toBeDefined();
+    if (sighting?.seed !== seed)
+      console.log(`To skip this search, update found-by.json: "${version}": ${sighting?.seed}`);
     expect(sighting?.message, 'the patch must not use a name that is gone').not.toMatch(
       /ReferenceError|is not a function/,
     );
