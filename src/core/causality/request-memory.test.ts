@@ -244,6 +244,14 @@ describe('request memory', () => {
     expect(isKnown(2)).toBe(false);
   });
 
+  test('takes less than 150 bytes per request, however many requests it has evicted', () => {
+    const memory = memoryOf(() => 0, 10_000);
+    const attempt = version('a1', '', 1);
+    for (let i = 0; i < 30_000; i++) memory.remember(new Uint8Array(Int32Array.of(i, 0, 0).buffer), attempt);
+    expect(memory.size).toBe(10_000);
+    expect(memory.bytes).toBeLessThan(150 * 10_000);
+  });
+
   test('limits the attempts stored for one request ID', () => {
     const { memory } = remembering();
     for (let i = 1; i <= 1_000; i++) memory.remember(recordKey, version(`a${i}`, '', 1));

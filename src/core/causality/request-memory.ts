@@ -79,7 +79,7 @@ const none: readonly never[] = [];
 /**
  * A request takes 88 bytes plus its record key (the bucket name, one byte and the key) rounded up to a multiple of 8. The index adds
  * 16 to 32 bytes. With a record key of 24 bytes, 100,000 requests take 13.5 MB, all of it outside the JavaScript heap. A further
- * attempt at a request is rare, and takes about 200 bytes on the heap.
+ * attempt at a request is rare, and takes about 250 bytes on the heap.
  */
 export class RequestMemory {
   readonly #deps: RequestMemoryDependencies;
