@@ -102,9 +102,14 @@ public final class BucketSettings {
             "read_level", word(bucket.getDefaultRead()),
             "write_level", word(bucket.getDefaultWrite()));
     return settings.keySet().stream()
-        .filter(name -> !settings.get(name).equals(actual.get(name)))
+        .filter(name -> !matches(settings.get(name), actual.get(name)))
         .map(name -> name + " is " + actual.get(name) + " instead of " + settings.get(name))
         .toList();
+  }
+
+  /** A linearizable bucket accepts QUORUM as a synonym of its own level. */
+  private static boolean matches(String wanted, String actual) {
+    return wanted.equals(actual) || (wanted.equals("quorum") && actual.equals("linearizable"));
   }
 
   private BucketSettings with(String name, String value) {

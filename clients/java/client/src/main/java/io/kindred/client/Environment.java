@@ -34,9 +34,9 @@ record Environment(Map<String, String> variables) {
 
   /** Returns the TLS settings, or empty if no variable enables TLS. */
   Optional<ChannelCredentials> tls() {
-    Optional<String> authority = get("KINDRED_CA");
-    Optional<String> certificate = get("KINDRED_CERT");
-    Optional<String> key = get("KINDRED_KEY");
+    Optional<String> authority = pemPath("KINDRED_CA");
+    Optional<String> certificate = pemPath("KINDRED_CERT");
+    Optional<String> key = pemPath("KINDRED_KEY");
     if (certificate.isPresent() != key.isPresent()) {
       throw new IllegalArgumentException("KINDRED_CERT and KINDRED_KEY must be set together");
     }
@@ -79,6 +79,16 @@ record Environment(Map<String, String> variables) {
 
   private Optional<String> get(String name) {
     return Optional.ofNullable(variables.get(name)).filter(value -> !value.isEmpty());
+  }
+
+  /** Rejects PEM text, because the error about a missing file would quote a private key. */
+  private Optional<String> pemPath(String name) {
+    Optional<String> value = get(name);
+    if (value.orElse("").contains("-----BEGIN")) {
+      throw new IllegalArgumentException(
+          name + " must be the path of a PEM file, not its contents");
+    }
+    return value;
   }
 
   private static Path path(String name) {

@@ -88,7 +88,8 @@ public final class KindredClient implements AutoCloseable {
    * Creates a bucket with the default settings unless it exists.
    *
    * @param name the bucket's name
-   * @return true if this call is known to have created the bucket
+   * @return true if this call is known to have created the bucket; if identical calls race, more
+   *     than one can return true
    * @throws KindredException if the operation fails
    */
   public boolean ensureBucket(String name) {
@@ -101,7 +102,8 @@ public final class KindredClient implements AutoCloseable {
    *
    * @param name the bucket's name
    * @param settings the required settings
-   * @return true if this call is known to have created the bucket
+   * @return true if this call is known to have created the bucket; if identical calls race, more
+   *     than one can return true
    * @throws KindredException with the code FAILED_PRECONDITION if the bucket exists with a
    *     different value for one of the settings
    */

@@ -256,7 +256,12 @@ public final class TypedBucket<T> {
   private TypedEvent<T> eventOf(WatchEvent event) {
     if (event instanceof WatchEvent.Change change) {
       String key = change.state().key().key().toUtf8();
-      Optional<T> value = valueOf(change.state());
+      Optional<T> value;
+      try {
+        value = valueOf(change.state());
+      } catch (DecodeException | ConflictException e) {
+        return new TypedEvent.Unreadable<>(key, e);
+      }
       return value.isPresent()
           ? new TypedEvent.Changed<>(key, value.get(), change.replayed())
           : new TypedEvent.Deleted<>(key, change.replayed());

@@ -27,6 +27,15 @@ public sealed interface TypedEvent<T> {
   record Deleted<T>(String key, boolean replayed) implements TypedEvent<T> {}
 
   /**
+   * A key has changed, but its value can't be decoded or resolved. The watch continues.
+   *
+   * @param <T> the value type
+   * @param key the key
+   * @param error a {@link DecodeException} or a {@link ConflictException}
+   */
+  record Unreadable<T>(String key, RuntimeException error) implements TypedEvent<T> {}
+
+  /**
    * The watch may have missed changes. Read the keys again after the next {@link Synced} event.
    *
    * @param <T> the value type

@@ -12,8 +12,8 @@ import java.util.stream.StreamSupport;
  * A {@link Scan} or {@link Watch} whose items are decoded. It sends no request until you iterate
  * over it. Close it unless you read it to the end.
  *
- * <p>If an item can't be decoded or resolved, the iterator throws an exception. You can then
- * continue with the next item.
+ * <p>If a value can't be decoded or resolved, a scan's iterator throws an exception, after which
+ * you can continue with the next item. A watch yields {@link TypedEvent.Unreadable} instead.
  *
  * @param <T> the item type
  */

@@ -92,6 +92,7 @@ class ConnectingTest {
     "KINDRED_CLUSTER, production",
     "KINDRED_CA, missing.pem",
     "KINDRED_CERT, client.pem",
+    "KINDRED_KEY, -----BEGIN PRIVATE KEY-----",
     "KINDRED_TOKEN, @missing",
     "KINDRED_TOKEN, two words"
   })

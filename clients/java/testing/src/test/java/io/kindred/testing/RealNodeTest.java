@@ -167,6 +167,29 @@ class RealNodeTest {
   }
 
   @Test
+  void aWatchContinuesAfterAnUnreadableValue() {
+    try (TypedIteration<TypedEvent<Integer>> watch = numbers.watch("mixed/")) {
+      Iterator<TypedEvent<Integer>> events = watch.iterator();
+      assertEquals(new TypedEvent.Synced<Integer>(), events.next());
+      client.put(Key.of("default", "mixed/a"), Value.of("text"));
+      assertEquals("mixed/a", ((TypedEvent.Unreadable<Integer>) events.next()).key());
+      numbers.put("mixed/b", 1);
+      TypedEvent<Integer> next = events.next();
+      while (next instanceof TypedEvent.Unreadable) {
+        next = events.next();
+      }
+      assertEquals(new TypedEvent.Changed<>("mixed/b", 1, false), next);
+    }
+  }
+
+  @Test
+  void aLinearizableBucketAcceptsQuorumAsItsLevel() {
+    BucketSettings settings = LINEARIZABLE.withDefaultRead(Consistency.QUORUM);
+    assertTrue(client.ensureBucket("quorum", settings));
+    assertFalse(client.ensureBucket("quorum", settings));
+  }
+
+  @Test
   void deletesAllKeysOfABucketOrGroup() {
     client.ensureBucket("cleared");
     TypedBucket<Integer> bucket = client.bucket("cleared", Integer.class);
