@@ -159,6 +159,27 @@ async def test_watch_yields_typed_changes(client: Any, key: str) -> None:
     assert bucket._typed.event(kindred.Gap()) == kindred.Gap()
 
 
+async def test_null_is_not_an_absent_key(server: TestServer, client: Any, key: str) -> None:
+    bucket = client.bucket("default", resolver=latest)
+    server.client.put("default", key, "null")
+    with pytest.raises(kindred.DecodeError, match="it is null"):
+        await awaited(bucket.get(key))
+    server.create_siblings("default", key, "1", "null")
+    with pytest.raises(kindred.DecodeError, match="it is null"):
+        await awaited(bucket.get(key))
+
+
+async def test_watch_continues_after_an_unreadable_value(server: TestServer, client: Any, key: str) -> None:
+    server.client.put("default", f"{key}text", "not JSON")
+    server.create_siblings("default", f"{key}raced", "1", "2")
+    events = client.bucket("default").watch(key, include_current=True)
+    errors = {}
+    while (event := await take(events)) != kindred.Synced():
+        errors[event.key] = type(event.error)
+    assert errors == {f"{key}text": kindred.DecodeError, f"{key}raced": kindred.ConflictError}
+    await leave(events)
+
+
 async def test_watches_do_not_block_other_calls(client: Any, key: str) -> None:
     watches = [client.watch("default", key=f"{key}{number}") for number in range(101)]
     events: list[Any] = [

@@ -285,7 +285,7 @@ async def test_closing_cancels_batches_too(node: ScriptedNode, make_client: Make
     if isinstance(client, AsyncClient):
         waiting = asyncio.ensure_future(listed(client.batch_write(mutations)))
     else:
-        waiting = asyncio.ensure_future(asyncio.to_thread(client.batch_write, mutations))
+        waiting = asyncio.ensure_future(asyncio.to_thread(lambda: list(client.batch_write(mutations))))
     await asyncio.to_thread(node.arrived.wait, 10)
     await awaited(client.close())
     with pytest.raises(KindredError) as raised:

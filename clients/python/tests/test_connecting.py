@@ -190,7 +190,8 @@ read()
 # A new client must not crash the child either, even if another thread is inside gRPC during the fork.
 monitor = grpc.insecure_channel(sys.argv[2])
 polling = threading.Event()
-monitor.subscribe(lambda _: polling.set())
+# The callback blocks, so gRPC's frames are below the top of its thread's stack.
+monitor.subscribe(lambda _: (polling.set(), threading.Event().wait()))
 polling.wait()
 client = kindred.Client(sys.argv[2])
 read_in_child()

@@ -6,21 +6,23 @@ import asyncio
 import gc
 import pickle
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
 from typing import Any
 
 import grpc
 import pytest
 from both_clients import MakeClient, awaited, listed
-from play import rejected
+from play import World, rejected
 from scripted_node import ScriptedNode, fail
 
 import kindred
 from kindred import AsyncClient, Client, Context, InvalidRequestError, Put, ReadOptions, Value, WriteOptions
+from kindred._admin import delete_prefix
 from kindred._channels import STREAMS_MAX, StreamChannels, Transport
 from kindred._endpoints import Endpoints
 from kindred.testing import ResolverLawError
-from kindred.v1 import kv_pb2, types_pb2
+from kindred.v1 import kv_pb2, operation_pb2, types_pb2
 
 VERSION = kindred.Version(Value(b"milk"), kindred.Dot(1, 1, 1), (), datetime.now(timezone.utc))
 FAILED = kindred.KindredError(
@@ -121,6 +123,49 @@ async def test_async_batch_can_be_awaited(node: ScriptedNode) -> None:
     async with AsyncClient(node.address) as client:
         results = await client.batch_write([Put("carts", "ann", b"milk"), Put("carts", "ben", b"tea")])
     assert [result.versions_held for result in results] == [1, 1]
+
+
+async def test_closing_waits_for_an_unawaited_batch(node: ScriptedNode) -> None:
+    async with AsyncClient(node.address, timeout=60) as client:
+        client.batch_write([Put("carts", "ann", b"milk")])
+    assert [method for method, _ in node.received] == ["BatchWrite"]
+
+
+def test_logs_a_batch_that_outlives_its_event_loop(
+    node: ScriptedNode, caplog: pytest.LogCaptureFixture
+) -> None:
+    async def forget() -> None:
+        AsyncClient(node.address).batch_write([Put("carts", "ann", b"milk")])
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
+            task.cancel()
+
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(asyncio.run, forget()).result()
+    assert any("its outcome is unknown" in message for message in caplog.messages)
+
+
+def test_failure_of_a_whole_batch_reaches_its_reader_or_the_log(
+    node: ScriptedNode, caplog: pytest.LogCaptureFixture
+) -> None:
+    node.script = [fail(grpc.StatusCode.INVALID_ARGUMENT, types_pb2.ERROR_REASON_INVALID_REQUEST)] * 3
+    with Client(node.address, timeout=60) as client:
+        batches = [client.batch_write([Put("carts", "ann", b"milk")]) for _ in range(3)]
+    with pytest.raises(kindred.KindredError, match="scripted failure"):
+        list(batches[0])
+    with pytest.raises(kindred.KindredError, match="scripted failure"):
+        batches[1].results()
+    batches.clear()
+    gc.collect()
+    assert sum("INVALID_REQUEST" in message for message in caplog.messages) == 1
+
+
+def test_deletion_waits_for_another_one_beyond_the_timeout() -> None:
+    done = operation_pb2.LongRunning(state=operation_pb2.LongRunning.STATE_DONE, counters={"keys_deleted": 3})
+    busy = rejected(kindred.Reason.OPERATION_RUNNING, code=grpc.StatusCode.FAILED_PRECONDITION)
+    world = World([*[busy] * 100, operation_pb2.StartDeleteResponse(operation=done)], timeout=5)
+    assert world.run(delete_prefix(world.operations, "carts", b"a", False)) == 3
+    assert sum(world.pauses) > 5
+    assert world.calls[-1].timeout == pytest.approx(5)
 
 
 def test_logs_only_the_unread_failures_of_a_pipeline(

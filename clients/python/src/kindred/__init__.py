@@ -7,7 +7,7 @@ siblings, `kindred.testing` runs a server for your tests, and `kindred.v1` conta
 from kindred._base import ClientOptions
 from kindred._batch import BatchItem, Delete, Mutation, Put
 from kindred._blocking import Cancellation
-from kindred._typed import BucketEvent, Codec, ValueChanged, ValueResolver
+from kindred._typed import BucketEvent, Codec, ValueChanged, ValueResolver, ValueUnreadable
 from kindred._update import DELETE, KEEP, Change, Verdict
 from kindred.async_bucket import AsyncBucket
 from kindred.async_client import AsyncChange, AsyncClient, AsyncSession
@@ -176,6 +176,7 @@ __all__ = [
     "ValueChanged",
     "ValueLike",
     "ValueResolver",
+    "ValueUnreadable",
     "Verdict",
     "Version",
     "Watch",

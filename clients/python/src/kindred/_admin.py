@@ -146,17 +146,23 @@ def _start_deletion(
     settings = operations.settings
     attempts = Attempts(sys.maxsize, operations.clock() + settings.timeout, write=True)
     tried: list[int] = []
+    waits = 0
     while True:
         endpoint = operations.endpoints.pick((), tried)
         reply = yield Call("StartDelete", request, endpoint, attempts.deadline - operations.clock())
         if not isinstance(reply, Failure):
             return endpoint, reply.operation
+        if reply.reason is Reason.OPERATION_RUNNING:
+            # A node runs one deletion at a time, which can take much longer than the client's timeout.
+            waits += 1
+            yield Sleep(min(DELAY_MAX_S, FIRST_DELAY_S * waits) * operations.jitter())
+            attempts.deadline = operations.clock() + settings.timeout
+            continue
         tried.append(endpoint)
-        # A node runs one deletion at a time, so wait for it. Never start a second deletion if the first may
-        # be running, because it could delete keys that are written after this call returns.
-        busy = reply.reason is Reason.OPERATION_RUNNING
+        # Never start a second deletion if the first may be running, because it could delete keys that are
+        # written after this call returns.
         safe = reply.transient and not reply.maybe_applied and len(tried) < settings.attempts
-        yield from _back_off(operations, attempts, reply, endpoint, retry=busy or safe)
+        yield from _back_off(operations, attempts, reply, endpoint, retry=safe)
 
 
 def _poll(operations: Operations, endpoint: int, deletion_id: str) -> Steps[operation_pb2.LongRunning]:

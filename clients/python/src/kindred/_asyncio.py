@@ -14,7 +14,7 @@ import grpc
 from grpc import aio
 
 from kindred._batch import Batch, BatchItem, R
-from kindred._channels import Channel, StreamChannels, Transport
+from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._settings import Metadata
@@ -81,6 +81,8 @@ class Connections:
         """The ID of the process that opened the channels."""
         self._loops: dict[asyncio.AbstractEventLoop, _LoopChannels] = {}
         self._closing: set[asyncio.Task[None]] = set()
+        self.unawaited: set[asyncio.Task[Any]] = set()
+        """The batch writes that no caller is waiting for."""
         endpoints.on_unreachable = self._watch
 
     @property
@@ -108,9 +110,26 @@ class Connections:
             if streams.release(address, channel):
                 await channel.raw.close()
 
+    def finish_before_closing(self, write: asyncio.Task[Any]) -> None:
+        self.unawaited.add(write)
+        write.add_done_callback(self._finished)
+
+    def _finished(self, write: asyncio.Task[Any]) -> None:
+        if write in self.unawaited and write.cancelled():
+            log.error("A Kindred batch was canceled before it was awaited, so its outcome is unknown")
+        self.unawaited.discard(write)
+
     async def close(self) -> None:
         if self._process not in (None, os.getpid()):
             return  # The channels belong to the parent process.
+        loop = asyncio.get_running_loop()
+        try:
+            if writes := [write for write in self.unawaited.copy() if write.get_loop() is loop]:
+                await asyncio.wait(writes)
+        finally:
+            await self._close_channels()
+
+    async def _close_channels(self) -> None:
         self._closed = True
         loops, self._loops = self._loops, {}
         for loop, channels in loops.items():

@@ -10,6 +10,7 @@ import os
 import sys
 import threading
 import time
+import traceback
 
 from kindred.errors import ForkError
 
@@ -32,7 +33,9 @@ def before_connecting() -> None:
 def _is_busy() -> bool:
     frames = sys._current_frames()
     del frames[threading.get_ident()]
-    if any(frame.f_globals.get("__name__") == "grpc._channel" for frame in frames.values()):
+    # A thread can be deeper in the stack than gRPC's frame, for example while it waits for a lock.
+    callers = (frame for top in frames.values() for frame, _ in traceback.walk_stack(top))
+    if any(frame.f_globals.get("__name__") == "grpc._channel" for frame in callers):
         return True
     # The polling thread of grpc.aio runs compiled code, so it has no frame of its own.
     return any(thread.name.endswith("(_poll_wrapper)") for thread in threading.enumerate())

@@ -62,8 +62,8 @@ class TestServer:
         except BaseException:
             self._stop()
             raise
-        self.client = Client(self.endpoint)
-        """A client that is connected to the node."""
+        self.client = Client(self.endpoint, timeout=_RESPONDS_WITHIN_S)
+        """A client that is connected to the node. Its timeout is 60 seconds, to allow for a busy machine."""
 
     def advance_clock(self, by: timedelta | float) -> None:
         """Moves the node's clock forward by a timedelta or a number of seconds, so that keys expire."""

@@ -54,7 +54,15 @@ class ValueChanged(Generic[V]):
     """See `Changed.replayed`."""
 
 
-BucketEvent: TypeAlias = ValueChanged[V] | Gap | Synced
+@dataclass(frozen=True)
+class ValueUnreadable:
+    """A key of a typed bucket has changed, but its value can't be decoded or resolved."""
+
+    key: str
+    error: DecodeError | ConflictError
+
+
+BucketEvent: TypeAlias = ValueChanged[V] | ValueUnreadable | Gap | Synced
 
 
 class TypedOperations(Generic[V]):
@@ -151,9 +159,12 @@ class TypedOperations(Generic[V]):
         return [] if value is None else [(_key_text(key), value)]
 
     def event(self, event: WatchEvent) -> BucketEvent[V]:
-        if isinstance(event, Changed):
+        if not isinstance(event, Changed):
+            return event
+        try:
             return ValueChanged(_key_text(event.key), self._value(event.key, event.state), event.replayed)
-        return event
+        except (DecodeError, ConflictError) as error:
+            return ValueUnreadable(_key_text(event.key), error)
 
     def encode(self, value: V) -> Value:
         if value is None:
@@ -195,10 +206,15 @@ class TypedOperations(Generic[V]):
         return resolve
 
     def _decode(self, key: str | bytes, stored: Value | None) -> V | None:
+        if stored is None:
+            return None
         try:
-            return None if stored is None else self._codec.decode(stored.data)
+            value = self._codec.decode(stored.data)
         except Exception as error:
             raise DecodeError(self.name, _key_text(key), str(error)) from error
+        if value is None:
+            raise DecodeError(self.name, _key_text(key), "it is null, and None stands for an absent key")
+        return value
 
 
 def _check_json_type(value_type: object) -> None:

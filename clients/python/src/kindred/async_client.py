@@ -75,7 +75,10 @@ class AsyncClient(BaseClient):
         self._connections = Connections(endpoints, transport)
 
     async def close(self) -> None:
-        """Closes all connections. In-flight operations fail with CANCELLED."""
+        """Waits for any batch writes that you haven't awaited, and then closes all connections.
+
+        Other in-flight operations fail with CANCELLED.
+        """
         await self._connections.close()
 
     async def __aenter__(self) -> Self:
@@ -114,7 +117,7 @@ class AsyncClient(BaseClient):
         return AsyncBucket(typed, self._connections)
 
     async def ensure_bucket(self, name: str, **settings: Unpack[BucketSettings]) -> bool:
-        """Creates a bucket unless it exists. See `Client.ensure_bucket`."""
+        """Creates a bucket unless it exists. Racing calls can all return True. See `Client.ensure_bucket`."""
         return await self._connections.run(_admin.ensure_bucket(self._operations, name, settings))
 
     # ---- One key --------------------------------------------------------------------------

@@ -21,31 +21,48 @@ _in_flight: set[asyncio.Task[BatchResults]] = set()
 class BatchResults(Iterator[BatchItem[PutResult]]):
     """The results of a finished batch. Call `results`, or iterate to handle each item's failure yourself.
 
-    If you do neither, any failures are logged to the ``kindred`` logger.
+    Both raise the error of a batch that failed as a whole. If you do neither, any failures are logged to the
+    ``kindred`` logger.
     """
 
-    def __init__(self, items: Iterable[BatchItem[PutResult]]) -> None:
-        self._unread: deque[BatchItem[PutResult]] = deque()
+    def __init__(self, items: list[BatchItem[PutResult]], failure: KindredError | None = None) -> None:
         self._items = sorted(items, key=lambda item: item.index)
-        self._unread.extend(self._items)
+        self._unread = deque(self._items)
+        self._failure = self._unread_failure = failure
 
     def results(self) -> list[PutResult]:
         """Returns the results in the order of the mutations. Raises `BatchError` if any of them failed."""
         self._unread.clear()
+        self._unread_failure = None
+        if self._failure is not None:
+            raise self._failure
         results = [item.result for item in self._items]
         if any(isinstance(result, KindredError) for result in results):
             raise BatchError(results)
         return [result for result in results if isinstance(result, PutResult)]
 
     def __next__(self) -> BatchItem[PutResult]:
-        if not self._unread:
-            raise StopIteration
-        return self._unread.popleft()
+        if self._unread:
+            return self._unread.popleft()
+        failure, self._unread_failure = self._unread_failure, None
+        raise failure or StopIteration
 
     def __del__(self) -> None:
-        if any(isinstance(item.result, KindredError) for item in self._unread):
+        error = self._unread_failure
+        if error is None and any(isinstance(item.result, KindredError) for item in self._unread):
             error = BatchError([item.result for item in self._items])
+        if error is not None:
             log.error("The results of a Kindred batch were never read: %s", error)
+
+
+def finish(run: Iterable[BatchItem[PutResult]]) -> BatchResults:
+    """Runs a blocking batch to its end."""
+    items: list[BatchItem[PutResult]] = []
+    try:
+        items.extend(run)
+    except KindredError as error:
+        return BatchResults(items, error)
+    return BatchResults(items)
 
 
 class AsyncBatchResults(AsyncIterator[BatchItem[PutResult]]):
@@ -61,15 +78,20 @@ class AsyncBatchResults(AsyncIterator[BatchItem[PutResult]]):
         self._task: asyncio.Task[BatchResults] | None = None
         # Outside an event loop, the batch can't be sent until it is awaited.
         with suppress(RuntimeError):
-            self._sent()
+            connections.finish_before_closing(self._sent())
 
     def __await__(self) -> Generator[Any, None, list[PutResult]]:
-        return (yield from self._sent().__await__()).results()
+        return (yield from self._awaited().__await__()).results()
 
     async def __anext__(self) -> BatchItem[PutResult]:
-        for item in await self._sent():
+        for item in await self._awaited():
             return item
         raise StopAsyncIteration
+
+    def _awaited(self) -> asyncio.Task[BatchResults]:
+        # Closing the client cancels a batch that has a reader, like any other operation.
+        self._connections.unawaited.discard(self._sent())
+        return self._sent()
 
     def _sent(self) -> asyncio.Task[BatchResults]:
         if self._task is None:
@@ -80,4 +102,10 @@ class AsyncBatchResults(AsyncIterator[BatchItem[PutResult]]):
 
 
 async def _send(connections: Connections, batch: Batch[PutResult]) -> BatchResults:
-    return BatchResults([item async for item in connections.run_batch(batch)])
+    items: list[BatchItem[PutResult]] = []
+    try:
+        async for item in connections.run_batch(batch):
+            items.append(item)
+    except KindredError as error:
+        return BatchResults(items, error)
+    return BatchResults(items)

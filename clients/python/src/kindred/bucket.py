@@ -63,7 +63,9 @@ class Bucket(Generic[V]):
         """Deletes the keys that have a prefix, waits until the server is done, and returns their number.
 
         An empty prefix requires `everything=True`. If some keys remain because they changed concurrently or
-        were unavailable, this method raises a `KindredError` with the outcome UNKNOWN.
+        were unavailable, this method raises a `KindredError` with the outcome UNKNOWN. A node runs one
+        deletion at a time, so this method waits for any earlier one. Canceling the call doesn't stop a
+        deletion that has started.
         """
         return self._connections.run(self._typed.delete_prefix(prefix, everything), self._cancellation)
 
@@ -79,7 +81,10 @@ class Bucket(Generic[V]):
     def watch(
         self, prefix: str | bytes = "", *, include_current: bool = False
     ) -> Generator[BucketEvent[V], None, None]:
-        """Yields a `ValueChanged` for each change under a prefix, as well as `Gap` and `Synced` notices."""
+        """Yields a `ValueChanged` for each change under a prefix, as well as `Gap` and `Synced` notices.
+
+        If a value can't be decoded or resolved, the watch yields `ValueUnreadable` and continues.
+        """
         request = watch_request(self.name, {"prefix": key_bytes(prefix), "include_current": include_current})
         for event in Watch(self._typed.operations, request, self._connections, self._cancellation):
             yield self._typed.event(event)

@@ -19,7 +19,7 @@ from kindred._pipeline import IN_FLIGHT
 from kindred._session import SESSION_KEYS_MAX
 from kindred._typed import Codec, TypedOperations, V, ValueResolver
 from kindred._update import Change
-from kindred.batch_results import BatchResults
+from kindred.batch_results import BatchResults, finish
 from kindred.bucket import Bucket
 from kindred.conditions import CompareResult
 from kindred.data_types import Counter, Extremum, Flag, Register, SharedSet
@@ -368,12 +368,12 @@ class Client(BaseClient):
     ) -> BatchResults:
         """Executes up to 1,000 independent `Put` and `Delete` operations. A batch isn't a transaction.
 
-        This method returns when the batch has finished, and raises only if it failed as a whole. Call
-        ``results()`` on the result to raise `BatchError` if any write failed, or iterate over it to handle
-        each item yourself.
+        This method returns when the batch has finished. Call ``results()`` on the result to raise
+        `BatchError` if any write failed, or iterate over it to handle each item yourself. Both raise the
+        error of a batch that failed as a whole.
         """
         batch = _batch.batch_write(self._operations, list(mutations), write)
-        return BatchResults(self._connections.run_batch(batch, self._cancellation))
+        return finish(self._connections.run_batch(batch, self._cancellation))
 
     def scan(self, bucket: str, **options: Unpack[ScanOptions]) -> Scan[bytes]:
         """Scans the keys of a bucket, a group or a range."""
