@@ -42,6 +42,12 @@ impl BatchGet {
         self
     }
 
+    /// Overrides any of the client's defaults that would hide siblings or data.
+    pub(crate) fn complete(mut self) -> Self {
+        self.options = self.options.complete();
+        self
+    }
+
     /// Returns the results as they arrive, in any order, each with the index of its key.
     pub fn stream(self) -> BatchResults<GetResult> {
         let items = Gets {

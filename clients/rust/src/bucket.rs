@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use crate::error::Kind;
 use crate::updater::{Merge, UpdateOptions, Updater};
 use crate::{
-    Change, Client, Code, Codec, Error, GetResult, JsonCodec, OperationFuture, Put, Resolver,
-    UnresolvedConflict, Value, Version, delete_range, request,
+    BlindWrite, Change, Client, Code, Codec, Error, GetResult, JsonCodec, OperationFuture, Put,
+    Resolver, UnresolvedConflict, Value, Version, delete_range, request,
 };
 
 /// The server's limit on the keys in a batch. A key has at most 1 KiB, so a full batch is within the size limit too.
@@ -79,7 +79,7 @@ impl<T: 'static> Bucket<T> {
     ///
     /// If the key has siblings and there is no resolver, the read fails with a [conflict](Error::conflict).
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<T>, Error> {
-        let found = self.client.get(&self.name, key.as_ref()).await?;
+        let found = self.client.get(&self.name, key.as_ref()).complete().await?;
         self.value_of(key.as_ref(), found)
     }
 
@@ -95,7 +95,8 @@ impl<T: 'static> Bucket<T> {
             for (index, keys) in keys.chunks(BATCH_KEYS_MAX).enumerate() {
                 let batch = self
                     .client
-                    .batch_get(keys.iter().map(|key| (&self.name, key)));
+                    .batch_get(keys.iter().map(|key| (&self.name, key)))
+                    .complete();
                 running.spawn(async move { (index, batch.await) });
             }
             let mut batches = running.join_all().await;
@@ -112,7 +113,11 @@ impl<T: 'static> Bucket<T> {
     /// Overwrites the key's value and expiration. To change the current value instead, use [`update`](Self::update).
     pub fn put(&self, key: impl AsRef<[u8]>, value: &T) -> BucketPut {
         let encoded = self.encode(key.as_ref(), value);
-        BucketPut(encoded.map(|value| self.client.put(&self.name, key, value)))
+        BucketPut(encoded.map(|value| {
+            self.client
+                .put(&self.name, key, value)
+                .blind(BlindWrite::Overwrite)
+        }))
     }
 
     /// Replaces the key's value with the result of `change`, and returns the new value. The key keeps its expiration.
@@ -134,14 +139,16 @@ impl<T: 'static> Bucket<T> {
 
     /// Deletes a key. Deleting an absent key succeeds.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.client.delete(&self.name, key).await.map(drop)
+        let delete = self.client.delete(&self.name, key);
+        delete.blind(BlindWrite::Overwrite).await.map(drop)
     }
 
     /// Deletes every key with this prefix, waits until the deletion has finished, and returns the number of keys that
     /// were deleted. The prefix must not be empty.
     ///
     /// The deletion isn't atomic. If it fails with [`Outcome::Unknown`](crate::Outcome::Unknown), some keys may remain,
-    /// and you can call this method again. Dropping the future doesn't stop the deletion.
+    /// and you can call this method again. A node runs one deletion at a time, so this method waits for any earlier
+    /// deletion to end. Dropping the future doesn't stop a deletion that has started.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
         if prefix.as_ref().is_empty() {
             let message = "the prefix is empty: to delete every key, use delete_all";

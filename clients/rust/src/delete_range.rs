@@ -61,6 +61,7 @@ async fn start(
     request: &StartDeleteRequest,
 ) -> Result<(Connection, LongRunning), Error> {
     let mut attempts = Attempts::new(Kind::Write, until_timeout(client));
+    let mut backoff = Backoff::new(POLL_FIRST, POLL_MAX);
     loop {
         let error = match attempts.connection(&client.inner.endpoints, None).await {
             Ok(connection) => {
@@ -73,9 +74,12 @@ async fn start(
             }
             Err(error) => error,
         };
-        // A node runs one deletion at a time, so wait for it or try another node.
-        let is_busy = error.reason() == ErrorReason::OperationRunning;
-        let error = error.transient_if(is_busy);
+        // A node runs one deletion at a time, which can take much longer than the client's timeout.
+        if error.reason() == ErrorReason::OperationRunning {
+            sleep(backoff.next_delay()).await;
+            attempts = Attempts::new(Kind::Write, until_timeout(client));
+            continue;
+        }
         // Don't start a second deletion while the first may be running. The first could outlast this call and delete
         // later writes.
         if error.outcome() == Some(Outcome::Unknown) || !attempts.pause(&error).await {

@@ -217,7 +217,9 @@ impl EnsureBucket {
     fn check(&self, bucket: &proto::Bucket) -> Result<(), Error> {
         for (name, wanted) in &self.request.settings {
             let current = current_setting(bucket, name).unwrap_or_else(|| "none".to_owned());
-            if current != *wanted {
+            // A linearizable bucket accepts QUORUM as a synonym of its own level.
+            let is_synonym = wanted == "quorum" && current == "linearizable";
+            if current != *wanted && !is_synonym {
                 let message = format!(
                     "bucket {:?} already exists with {name} {current} instead of {wanted}: change the bucket or use another name",
                     bucket.name

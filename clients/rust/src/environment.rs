@@ -74,6 +74,12 @@ fn with_tls(
 
 /// Reads the text file that the variable `name` refers to, without its byte order mark.
 fn read(name: &str, path: &str) -> Result<String, String> {
+    // The error message below quotes the path, so it must not be a private key.
+    if path.contains("-----BEGIN") {
+        return Err(format!(
+            "{name} must be the path of a file, not its contents"
+        ));
+    }
     let expanded = match (path.strip_prefix("~/"), std::env::home_dir()) {
         (Some(rest), Some(directory)) => directory.join(rest),
         _ => path.into(),
@@ -137,6 +143,15 @@ mod tests {
             let message = with(&[(name, value)]).unwrap_err();
             assert!(message.contains(name), "{message}");
         }
+    }
+
+    #[test]
+    fn an_error_does_not_quote_a_private_key() {
+        let message = read("KINDRED_KEY", "-----BEGIN PRIVATE KEY-----\nsecret").unwrap_err();
+        assert_eq!(
+            message,
+            "KINDRED_KEY must be the path of a file, not its contents"
+        );
     }
 
     #[test]

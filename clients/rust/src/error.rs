@@ -368,11 +368,6 @@ impl Error {
         self
     }
 
-    pub(crate) fn transient_if(mut self, is_transient: bool) -> Self {
-        self.0.transient |= is_transient;
-        self
-    }
-
     /// Attaches the request ID of the failed write.
     pub(crate) fn of(mut self, request_id: Option<RequestId>) -> Self {
         self.0.request_id = request_id;

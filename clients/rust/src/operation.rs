@@ -136,6 +136,14 @@ impl<T> Get<T> {
             proto::ReadOptions::from(options).strength;
         self
     }
+
+    /// Overrides any of the client's defaults that would hide siblings or data.
+    pub(crate) fn complete(mut self) -> Self {
+        let options = self.request.options.get_or_insert_default();
+        options.set_on_conflict(proto::ConflictMode::default());
+        options.omit_data = false;
+        self
+    }
 }
 
 impl<T: Stateless> Get<T> {

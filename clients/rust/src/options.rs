@@ -145,6 +145,15 @@ impl ReadOptions {
         Ok(())
     }
 
+    /// Resets the options that would hide siblings or data.
+    pub(crate) fn complete(self) -> Self {
+        Self {
+            on_conflict: ConflictMode::default(),
+            omit_data: false,
+            ..self
+        }
+    }
+
     /// Resets every option except the consistency level.
     pub(crate) fn only_strength(self) -> Self {
         Self {

@@ -9,8 +9,9 @@ use std::time::{Duration, SystemTime};
 
 use kindred_client::testing::TestServer;
 use kindred_client::{
-    BucketEvent, Client, ClientBuilder, Code, ConflictPolicy, ConsistencyLevel, Durability, Expiry,
-    GetResult, Outcome, Put, ReadOptions, WatchEvent, WriteOptions, last_value, last_writer,
+    BlindWrite, BucketEvent, Client, ClientBuilder, Code, ConflictMode, ConflictPolicy,
+    ConsistencyLevel, Durability, Expiry, GetResult, Outcome, Put, ReadOptions, WatchEvent,
+    WriteOptions, last_value, last_writer,
 };
 use tokio::runtime::Handle;
 
@@ -41,6 +42,7 @@ async fn against_a_test_server() {
     let server = TestServer::start_with(kindred()).await.unwrap();
     missing_buckets_are_created(server.client()).await;
     siblings_need_a_resolver(&server).await;
+    typed_buckets_override_defaults(&server).await;
     undecodable_values_name_their_key(server.client()).await;
     many_keys_keep_their_order(server.client()).await;
     prefixes_are_watched_listed_and_deleted(server.client()).await;
@@ -56,9 +58,11 @@ async fn against_a_test_server() {
 async fn missing_buckets_are_created(client: &Client) {
     let ensure = client
         .ensure_bucket("exact")
-        .conflict_policy(ConflictPolicy::Linearizable);
+        .conflict_policy(ConflictPolicy::Linearizable)
+        .read_level(ConsistencyLevel::Quorum);
     let (first, second) = tokio::join!(ensure.clone(), ensure.clone());
     assert!([first.unwrap(), second.unwrap()].contains(&true));
+    assert!(!ensure.clone().await.unwrap());
     let error = ensure.default_ttl(HOUR).await.unwrap_err();
     assert_eq!(error.code(), Code::FailedPrecondition);
     assert!(
@@ -75,7 +79,7 @@ async fn missing_buckets_are_created(client: &Client) {
         .write_level(ConsistencyLevel::All)
         .durability(Durability::SyncOne)
         .handoff(kindred_client::Handoff::Sloppy)
-        .blind_write(kindred_client::BlindWrite::Overwrite)
+        .blind_write(BlindWrite::Overwrite)
         .value_bytes_max(100);
     assert!(tuned.clone().await.unwrap());
     assert!(!tuned.await.unwrap());
@@ -125,6 +129,35 @@ async fn siblings_need_a_resolver(server: &TestServer) {
         .await
         .unwrap_err();
     assert!(error.message().contains("doesn't keep siblings"), "{error}");
+}
+
+async fn typed_buckets_override_defaults(server: &TestServer) {
+    let hiding = ReadOptions::new()
+        .on_conflict(ConflictMode::PickLatest)
+        .omit_data();
+    let client = builder(server)
+        .read_options(hiding)
+        .connect()
+        .await
+        .unwrap();
+    client
+        .ensure_bucket("adding")
+        .blind_write(BlindWrite::AddSibling)
+        .await
+        .unwrap();
+    for value in ["1", "2"] {
+        client.put("adding", "n", value).await.unwrap();
+    }
+    let sum = client
+        .bucket::<u32>("adding")
+        .resolver(|all| all.iter().sum());
+    assert_eq!(sum.get("n").await.unwrap(), Some(3));
+    assert_eq!(sum.get_many(["n"]).await.unwrap(), [Some(3)]);
+    assert_eq!(sum.list("n").next().await.unwrap().unwrap().1, 3);
+    sum.put("n", &7).await.unwrap();
+    assert_eq!(sum.get("n").await.unwrap(), Some(7));
+    sum.delete("n").await.unwrap();
+    assert_eq!(sum.get("n").await.unwrap(), None);
 }
 
 async fn undecodable_values_name_their_key(client: &Client) {

@@ -1,6 +1,7 @@
 //! Tests of the client against scripted fake nodes.
 
 mod data_types;
+mod delete_range;
 mod groups;
 mod linearizable;
 mod node;

@@ -1,0 +1,101 @@
+//! Range deletions on a node that is busy with another deletion.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use tokio::net::TcpListener;
+use tokio_stream::wrappers::TcpListenerStream;
+use tonic::{Code, Request, Response, Status};
+
+use super::node::{detail, failure_with};
+use crate::Client;
+use crate::proto::operation_service_server::{OperationService, OperationServiceServer};
+use crate::proto::{self, ErrorReason, WriteOutcome};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+type Reply<T> = Result<Response<T>, Status>;
+
+struct BusyOnce(AtomicBool);
+
+#[tonic::async_trait]
+impl OperationService for BusyOnce {
+    type WatchOperationStream = tokio_stream::Empty<Result<proto::WatchOperationResponse, Status>>;
+
+    async fn start_delete(
+        &self,
+        _: Request<proto::StartDeleteRequest>,
+    ) -> Reply<proto::StartDeleteResponse> {
+        if self.0.swap(false, Ordering::Relaxed) {
+            // This delay stands for a deletion that outlasts the client's timeout.
+            let mut busy = detail(ErrorReason::OperationRunning, WriteOutcome::NotApplied);
+            busy.retry_after = Some((TIMEOUT * 2).try_into().unwrap());
+            return Err(failure_with(Code::FailedPrecondition, &busy));
+        }
+        let operation = Some(proto::LongRunning {
+            state: proto::long_running::State::Done.into(),
+            counters: [("keys_deleted".to_owned(), 3)].into(),
+            ..proto::LongRunning::default()
+        });
+        Ok(Response::new(proto::StartDeleteResponse { operation }))
+    }
+
+    async fn start_repair(
+        &self,
+        _: Request<proto::StartRepairRequest>,
+    ) -> Reply<proto::StartRepairResponse> {
+        Err(Status::unimplemented("StartRepair"))
+    }
+
+    async fn get_operation(
+        &self,
+        _: Request<proto::GetOperationRequest>,
+    ) -> Reply<proto::GetOperationResponse> {
+        Err(Status::unimplemented("GetOperation"))
+    }
+
+    async fn list_operations(
+        &self,
+        _: Request<proto::ListOperationsRequest>,
+    ) -> Reply<proto::ListOperationsResponse> {
+        Err(Status::unimplemented("ListOperations"))
+    }
+
+    async fn cancel_operation(
+        &self,
+        _: Request<proto::CancelOperationRequest>,
+    ) -> Reply<proto::CancelOperationResponse> {
+        Err(Status::unimplemented("CancelOperation"))
+    }
+
+    async fn watch_operation(
+        &self,
+        _: Request<proto::WatchOperationRequest>,
+    ) -> Reply<Self::WatchOperationStream> {
+        Err(Status::unimplemented("WatchOperation"))
+    }
+}
+
+#[tokio::test]
+async fn the_timeout_does_not_limit_the_wait_for_another_deletion() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(
+        tonic::transport::Server::builder()
+            .add_service(OperationServiceServer::new(BusyOnce(AtomicBool::new(true))))
+            .serve_with_incoming(TcpListenerStream::new(listener)),
+    );
+    let client = Client::builder([address])
+        .timeout(TIMEOUT)
+        .connect()
+        .await
+        .unwrap();
+    assert_eq!(
+        client
+            .bucket::<u32>("default")
+            .delete_prefix("a")
+            .await
+            .unwrap(),
+        3
+    );
+}
