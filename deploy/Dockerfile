@@ -17,10 +17,14 @@ RUN useradd --uid 10001 --no-create-home --home-dir /var/lib/kindred kindred \
   && ln -s /opt/kindred/bin/kindred.js /usr/local/bin/kindred
 COPY --from=package /opt/kindred /opt/kindred
 
-# Use a subdirectory of the volume, so that a node can quarantine outdated data next to it.
+# Use a subdirectory of the volume, so that a node can quarantine outdated data next to it. docs/operating/memory.md explains the
+# last three variables.
 ENV KINDRED_STORAGE_PATH=/var/lib/kindred/data \
   KINDRED_LISTEN_HOST=0.0.0.0 \
-  UV_THREADPOOL_SIZE=8
+  UV_THREADPOOL_SIZE=8 \
+  MALLOC_ARENA_MAX=2 \
+  MALLOC_MMAP_THRESHOLD_=262144 \
+  NODE_OPTIONS=--max-semi-space-size=16
 VOLUME /var/lib/kindred
 EXPOSE 7400 7500 7600
 USER 10001:10001

@@ -47,7 +47,8 @@ storage:
   # again. If false, the controller deletes it, even if the node was declared lost and its disk holds writes that no other node has.
   keepRemoved: true
 
-# A node uses about one core. A CPU limit would only slow it down.
+# A node uses about one core. A CPU limit would only slow it down. The node's memory budget is 75% of the memory limit, which must be
+# at least 256Mi. To choose the budget yourself, set config.memory.budget_bytes.
 resources:
   requests:
     cpu: '1'

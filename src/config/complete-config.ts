@@ -4,16 +4,23 @@ import { nodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { AccessConfig, Config, MemberConfig, TlsConfig } from './config.ts';
 import { isUrl } from './host.ts';
+import { planMemory } from './memory-budget.ts';
 import type { Path, Problem } from './relations.ts';
 import { camelCased, defaultBucket, defaultMember, type Settings } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 
 type ResolvePath = (field: Path, text: string) => string;
 
+interface Surroundings {
+  readonly resolvePath: ResolvePath;
+  readonly isTerminal: boolean;
+  readonly budgetBytes: number;
+}
+
 /** Records an error in `problems` and returns `undefined` if the settings don't specify which member this node is. */
 export function completeConfig(
   raw: RawConfig,
-  { resolvePath, isTerminal }: { readonly resolvePath: ResolvePath; readonly isTerminal: boolean },
+  { resolvePath, isTerminal, budgetBytes }: Surroundings,
   problems: Problem[],
 ): Config | undefined {
   if (raw.node === undefined && raw.members.length > 1) {
@@ -42,7 +49,8 @@ export function completeConfig(
     });
     return undefined;
   }
-  const { cluster, listen, storage, log } = settings;
+  const { cluster, listen, storage, limits, peers, watch, log } = settings;
+  const plan = planMemory(budgetBytes);
   const replication = cluster.replication ?? Math.min(3, members.length);
   const resolveWithId: ResolvePath = (field, text) => resolvePath(field, text.replaceAll('{id}', node));
   return {
@@ -56,10 +64,22 @@ export function completeConfig(
     listen: { ...listen, host: listen.host ?? own.host },
     tls: completeTls(settings.tls, resolveWithId),
     access: completeAccess(settings.access, resolveWithId),
+    memory: { budgetBytes },
     storage: {
       ...storage,
       path: storage.path === undefined ? `./data/${node}` : resolvePath(['storage', 'path'], storage.path),
+      recordCacheBytes: storage.recordCacheBytes ?? plan.recordCacheBytes,
     },
+    // The largest message and the largest frame must fit, however small the budget is.
+    limits: {
+      ...limits,
+      bytesInFlightMax: limits.bytesInFlightMax ?? Math.max(plan.bytesInFlight, limits.messageBytesMax),
+    },
+    peers: {
+      ...peers,
+      queueBytesMax: peers.queueBytesMax ?? Math.max(plan.peerQueueBytes, peers.frameBytesMax),
+    },
+    watch: { ...watch, logBytes: watch.logBytes ?? plan.watchLogBytes },
     log: { ...log, format: log.format ?? (isTerminal ? 'pretty' : 'json') },
   };
 }

@@ -20,7 +20,11 @@ export type Config = Override<
     listen: ListenConfig;
     tls: TlsConfig;
     access: AccessConfig;
-    storage: WithDefaults<Settings['storage'], 'path'>;
+    memory: WithDefaults<Settings['memory'], 'budgetBytes'>;
+    storage: WithDefaults<Settings['storage'], 'path' | 'recordCacheBytes'>;
+    limits: LimitConfig;
+    peers: WithDefaults<Settings['peers'], 'queueBytesMax'>;
+    watch: WithDefaults<Settings['watch'], 'logBytes'>;
     log: WithDefaults<Settings['log'], 'format'>;
     /**
      * The cluster settings from the configuration file. This field is set if the file has a `join` setting and also lists this node
@@ -37,7 +41,7 @@ export type TlsConfig = WithDefaults<Settings['tls'], 'clients' | 'metrics' | 'p
 export type AccessConfig = Override<Settings['access'], { jwt: JwtConfig | undefined }>;
 export type JwtConfig = WithDefaults<Settings['access']['jwt'], 'issuer' | 'audience' | 'keys'>;
 export type TimeoutConfig = Settings['timeouts'];
-export type LimitConfig = Settings['limits'];
+export type LimitConfig = WithDefaults<Settings['limits'], 'bytesInFlightMax'>;
 export type GossipConfig = Settings['gossip'];
 
 type Override<Base, Fields> = Omit<Base, keyof Fields> & Readonly<Fields>;

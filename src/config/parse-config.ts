@@ -10,6 +10,7 @@ import { ConfigError } from './config-error.ts';
 import { type ConfigFile, readConfigFile } from './config-file.ts';
 import { type Environment, readEnvironment } from './environment.ts';
 import { joiningNode } from './joining-node.ts';
+import { type AvailableMemory, chooseBudget, type MemoryBudget } from './memory-budget.ts';
 import { nearest } from './nearest-name.ts';
 import { checkRelations, type Path, type Problem, pathText } from './relations.ts';
 import { checkShape, knobs, type Setting } from './schema.ts';
@@ -26,6 +27,8 @@ export interface ConfigSources {
   readonly terminal?: boolean | undefined;
   /** Expands paths such as `~/kindred`. By default, paths are left unchanged. */
   readonly resolvePath?: ResolvePath | undefined;
+  /** Determines the default for `memory.budget_bytes`. Defaults to a large machine. */
+  readonly memory?: AvailableMemory | undefined;
 }
 
 export type ResolvePath = (
@@ -46,6 +49,7 @@ export interface ConfigFlag {
 /** A valid configuration, with warnings about any settings that look like mistakes. */
 export interface ParsedConfig {
   readonly config: Config;
+  readonly budget: MemoryBudget;
   readonly warnings: readonly string[];
 }
 
@@ -67,9 +71,15 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
     throw new ConfigError(problems.map((problem) => withOrigin(problem, gathered.origin)));
   }
   const founding = raw === shape.raw ? undefined : foundingPart(shape.raw, config.node, sources);
+  const budget = chooseBudget(raw.memory.budget_bytes, sources.memory);
   return {
+    budget,
     config: founding === undefined ? config : { ...config, founding },
-    warnings: [...gathered.warnings, ...warningsOf(config, raw, sources.file)],
+    warnings: [
+      ...gathered.warnings,
+      ...warningsOf(config, raw, sources.file),
+      ...memoryWarnings(config, budget, sources.memory),
+    ],
   };
 }
 
@@ -198,7 +208,12 @@ function checkedConfig(raw: RawConfig, sources: ConfigSources, problems: Problem
     problems.push({ paths: [field], message: resolved.message });
     return text;
   };
-  const config = completeConfig(raw, { resolvePath, isTerminal: sources.terminal === true }, problems);
+  const budgetBytes = chooseBudget(raw.memory.budget_bytes, sources.memory).bytes;
+  const config = completeConfig(
+    raw,
+    { resolvePath, isTerminal: sources.terminal === true, budgetBytes },
+    problems,
+  );
   if (config !== undefined) checkRelations(config, raw, problems);
   return config;
 }
@@ -218,6 +233,32 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
   }
   if (config.storage.engine === 'memory') {
     warnings.push('storage.engine is memory: this node loses all its data when it stops');
+  }
+  return warnings;
+}
+
+function memoryWarnings(
+  config: Config,
+  budget: MemoryBudget,
+  available: AvailableMemory | undefined,
+): string[] {
+  const warnings: string[] = [];
+  const inMib = (bytes: number): string => `${Math.round(bytes / 2 ** 20)} MiB`;
+  if (budget.source === 'minimum') {
+    warnings.push(
+      `there is too little memory for the smallest memory budget, ${inMib(budget.bytes)} per node, so the kernel may kill this node under load: add memory, or run fewer nodes here`,
+    );
+  }
+  const limitBytes = Math.min(available?.containerBytes || Infinity, available?.machineBytes ?? Infinity);
+  if (budget.source === 'setting' && budget.bytes > limitBytes) {
+    warnings.push(
+      `memory.budget_bytes is ${inMib(budget.bytes)}, but only ${inMib(limitBytes)} is available: lower it, or remove it`,
+    );
+  }
+  if (config.storage.recordCacheBytes > budget.bytes / 2) {
+    warnings.push(
+      `storage.record_cache_bytes is more than half of the memory budget of ${inMib(budget.bytes)}, so the node may exceed the budget: lower it, or raise memory.budget_bytes`,
+    );
   }
   return warnings;
 }

@@ -1,6 +1,6 @@
 /** Constraints between configuration fields. `settings.ts` validates individual fields. */
 
-import type { Config } from './config.ts';
+import { asWritten, type Config } from './config.ts';
 import { isUrl } from './host.ts';
 import type { RawBucket } from './schema.ts';
 import type { RawConfig } from './settings.ts';
@@ -75,9 +75,10 @@ type NumberSetting = {
 }[keyof NumberSections];
 
 function checkLowerBounds(config: Config, raw: RawConfig, problems: Problem[]): void {
+  const written = asWritten(config) as NumberSections;
   const valueAt = (path: string): number => {
     const [section, name] = path.split('.') as [keyof NumberSections, never];
-    return raw[section][name];
+    return written[section][name];
   };
   for (const { field, from, least = valueAt(from), why } of lowerBounds(config, raw)) {
     if (valueAt(field) >= least) continue;

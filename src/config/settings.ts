@@ -9,6 +9,7 @@
 
 import * as z from 'zod';
 import { hostProblem } from './host.ts';
+import { budgetBytesMin } from './memory-budget.ts';
 
 const kib = 1024;
 const mib = 1024 * kib;
@@ -295,6 +296,22 @@ export const settings = z.strictObject({
     audit_writes: z.boolean().default(false),
   }),
 
+  /** This setting controls [how much memory the node uses](docs/operating/memory.md). */
+  memory: section({
+    /**
+     * The memory that the node aims to stay within, not counting the page cache. The sizes of its caches, buffers, queues and heap
+     * follow from the budget, and a smaller budget makes the node slower. The minimum is 192 MiB.
+     * @default 75% of the container's memory limit, or else half of the machine's memory
+     */
+    budget_bytes: z
+      .int()
+      .min(
+        budgetBytesMin,
+        `must be at least ${budgetBytesMin} (${budgetBytesMin / mib} MiB), because a node can't run in less: raise it, or remove it to derive the budget from the available memory`,
+      )
+      .optional(),
+  }),
+
   /** These settings control where and how the node stores records. */
   storage: section({
     /**
@@ -316,8 +333,11 @@ export const settings = z.strictObject({
      * engine.
      */
     integrity_check: z.enum(['full', 'quick']).default('full'),
-    /** The size of the in-memory cache of frequently read records. The default holds about 90,000 small records. 0 disables the cache. */
-    record_cache_bytes: integer(0, 64 * gib).default(64 * mib),
+    /**
+     * The size of the in-memory cache of frequently read records. 64 MiB holds about 250,000 small records. 0 disables the cache.
+     * @default up to 64 MiB, depending on `memory.budget_bytes`
+     */
+    record_cache_bytes: integer(0, 64 * gib).optional(),
   }),
 
   /** These settings limit how long requests and shutdown can take. */
@@ -404,10 +424,10 @@ export const settings = z.strictObject({
      */
     queue_ms_max: integer(1, 60_000).default(100),
     /**
-     * The maximum total size of the requests in flight. A quarter of the process's memory is a good starting point. The value must
-     * be at least `limits.message_bytes_max`.
+     * The maximum total size of the requests in flight. The value must be at least `limits.message_bytes_max`.
+     * @default up to 256 MiB, depending on `memory.budget_bytes`
      */
-    bytes_in_flight_max: integer(mib, 64 * gib).default(256 * mib),
+    bytes_in_flight_max: integer(mib, 64 * gib).optional(),
     /** The maximum number of operations in flight on one `Pipeline` stream. At the limit, the node stops reading from the stream. */
     pipeline_operations_max: integer(1, 100_000).default(1024),
   }),
@@ -426,8 +446,9 @@ export const settings = z.strictObject({
     /**
      * The maximum amount of data queued for one peer. When the queue is full, new messages to that peer fail immediately. The value
      * must be at least `peers.frame_bytes_max`.
+     * @default up to 64 MiB, depending on `memory.budget_bytes`
      */
-    queue_bytes_max: integer(mib, 4 * gib).default(64 * mib),
+    queue_bytes_max: integer(mib, 4 * gib).optional(),
     /**
      * The maximum size of a frame sent between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because
      * merging concurrent writes can push a record past its size limit.
@@ -593,10 +614,11 @@ export const settings = z.strictObject({
   /** A node keeps a log of recent changes so that an interrupted [watch](docs/develop/watches.md) can resume. */
   watch: section({
     /**
-     * The amount of memory for the change log. The default holds about a million keys, and the log uses no memory until a client
+     * The amount of memory for the change log. 64 MiB holds about a million keys, and the log uses no memory until a client
      * starts a watch. If a client falls so far behind that the changes it needs have been evicted, its watch reports a gap.
+     * @default up to 64 MiB, depending on `memory.budget_bytes`
      */
-    log_bytes: integer(mib, 64 * gib).default(64 * mib),
+    log_bytes: integer(mib, 64 * gib).optional(),
     /** How long the node keeps the change log after the last watch ends. */
     keep_ms: integer(1_000, 7 * dayMs).default(2 * hourMs),
   }),

@@ -38,6 +38,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
   const admission = new Admission({ env }, config.limits);
   const log = overrides.log ?? silentLogger();
   const metrics = new Metrics({ processMetrics: overrides.processMetrics ?? false });
+  metrics.memoryBudgetBytes.readWith(() => config.memory.budgetBytes);
   const layout = new ClusterLayout(config, hash64);
   return {
     env,

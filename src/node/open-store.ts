@@ -1,4 +1,5 @@
 import type { Config } from '../config/config.ts';
+import { planMemory } from '../config/memory-budget.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import type { Identity } from '../replica/replica.ts';
@@ -27,6 +28,7 @@ export async function openStore(
       kind: config.storage.engine,
       path: config.storage.path,
       integrityCheck: config.storage.integrityCheck,
+      memory: planMemory(config.memory.budgetBytes),
       clusterId: config.cluster.id,
       nodeId: config.node,
       partitionCount: config.cluster.partitions,

@@ -118,6 +118,10 @@ export class Metrics extends MetricSet {
     'Local record reads. `from` is `memory` for the record cache, or `disk` for the storage engine and the page cache.',
     'from',
   );
+  readonly memoryBudgetBytes = this.gauge(
+    'kindred_memory_budget_bytes',
+    'The memory that the node aims to stay within. See `memory.budget_bytes`.',
+  );
   readonly recordCacheBytes = this.gauge(
     'kindred_record_cache_bytes',
     'Approximate size of the record cache, which `storage.record_cache_bytes` limits.',

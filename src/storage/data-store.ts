@@ -3,7 +3,7 @@
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
-import type { EngineError, EngineKind, OpenEngine, StorageEngine } from './engine.ts';
+import type { EngineError, EngineKind, EngineMemory, OpenEngine, StorageEngine } from './engine.ts';
 import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
@@ -26,6 +26,7 @@ export interface DataStoreDependencies {
 export interface DataStoreOptions extends IdentityOptions {
   readonly kind: EngineKind;
   readonly integrityCheck: 'full' | 'quick';
+  readonly memory?: EngineMemory;
   readonly hintBytesMax: number;
 }
 
@@ -82,6 +83,7 @@ async function openOnce(
     kind: options.kind,
     path: options.path,
     integrityCheck: options.integrityCheck,
+    memory: options.memory,
     random: env.random,
     timers: env.timers,
   });

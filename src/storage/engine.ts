@@ -79,6 +79,14 @@ export interface StorageEngine {
   close(): Promise<void>;
 }
 
+/** The engine's share of the node's memory budget. An engine that uses only the page cache ignores it. */
+export interface EngineMemory {
+  /** The cache of uncompressed blocks, in addition to the operating system's page cache. */
+  readonly blockCacheBytes: number;
+  /** The average size of a write buffer. The engine may use three times this much for all its write buffers. */
+  readonly writeBufferBytes: number;
+}
+
 export interface EngineOptions {
   readonly kind: EngineKind;
   /** The data directory, which is created if necessary. The memory engine ignores it. */
@@ -89,6 +97,8 @@ export interface EngineOptions {
    * appears as missing or corrupt records, and may crash the process with the B-tree engine.
    */
   readonly integrityCheck?: 'full' | 'quick';
+  /** If omitted, the engine uses sizes that suit a large machine. */
+  readonly memory?: EngineMemory | undefined;
   /** Adds jitter so that the replicas of a key don't do heavy work at the same time. If omitted, there is no jitter. */
   readonly random?: Pick<Random, 'fraction'>;
   /** Timers for background maintenance. If omitted, the maintenance happens inline and blocks reads and writes. */

@@ -6,9 +6,10 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { tmpdir, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, afterEach, expect, test } from 'vitest';
+import { chooseBudget } from '../../src/config/memory-budget.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { clientsOf } from '../support/grpc/client-port.ts';
@@ -98,6 +99,12 @@ test('two hosts with two nodes each: spreads replicas across hosts, restarts a k
   const one = new Host('--config', file, '--nodes', 'n1,n2');
   const two = new Host('--config', file, '--nodes', 'n3, n4');
   for (const port of http) await expect.poll(() => isReady(port), pollOptions).toBe(true);
+
+  const memory = { machineBytes: totalmem(), containerBytes: process.constrainedMemory(), nodes: 2 };
+  const { bytes, source } = chooseBudget(undefined, memory);
+  await expect.poll(() => one.output, pollOptions).toContain(`"budgetBytes":${bytes},"source":"${source}"`);
+  const metrics = await (await fetch(`http://127.0.0.1:${http[0]}/metrics`)).text();
+  expect(metrics).toContain(`\nkindred_memory_budget_bytes ${bytes}\n`);
 
   const { topology, keyValue, channel } = clientsOf(clients[0] as string);
   for (let i = 0; i < 20; i++) {

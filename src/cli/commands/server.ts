@@ -1,6 +1,8 @@
 import { type Command, Option } from 'commander';
 import { asWritten, type Config, canonicalConfiguration } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
+import { planMemory } from '../../config/memory-budget.ts';
+import type { ParsedConfig } from '../../config/parse-config.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { Logger } from '../../observe/log.ts';
@@ -8,6 +10,7 @@ import { SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
 import { tuneGarbageCollection } from '../server/garbage-collection.ts';
+import { limitHeap } from '../server/heap-limits.ts';
 import { HostNodes, planHostNodes } from '../server/host-nodes.ts';
 import type { NodeLog } from '../server/node-log.ts';
 import { addServerOptions, loadConfig, type ServerFlags } from '../server/server-settings.ts';
@@ -50,7 +53,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         context.exit(await runHost(flags.nodes, flags, terminal));
         return;
       }
-      let loaded: { readonly config: Config; readonly warnings: readonly string[] };
+      let loaded: ParsedConfig;
       try {
         loaded = loadConfig(flags, terminal);
       } catch (error) {
@@ -74,6 +77,11 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       const { openNodeLog } = await import('../server/node-log.ts');
       const nodeLog = openNodeLog(loaded.config);
       for (const warning of loaded.warnings) nodeLog.log.warn(warning);
+      const { bytes: budgetBytes, source } = loaded.budget;
+      nodeLog.log.info(
+        { budgetBytes, source },
+        `the memory budget is ${Math.round(budgetBytes / 2 ** 20)} MiB`,
+      );
       context.exit(await runNode(loaded.config, nodeLog, flags.exitWithParent === true));
     },
   );
@@ -108,6 +116,7 @@ type HostFlags = ServerFlags & { readonly nodes?: string };
 /** Runs the node until it stops for any reason, and returns the exit code. */
 async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean): Promise<number> {
   tuneGarbageCollection();
+  const finishLimitingHeap = limitHeap(planMemory(config.memory.budgetBytes));
   const { log } = nodeLog;
   const { Node, StartAbortedError } = await import('../../node/node.ts');
   const ending = nextEnding(log, exitWithParent);
@@ -122,6 +131,7 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
     logFatal(log, error as Error, 'the node could not start', code, startAdvice(error as Error, config));
     return code;
   }
+  finishLimitingHeap();
   node.metrics.logLinesLost.readWith(nodeLog.linesLost);
   const end = await Promise.race([
     ending,

@@ -41,6 +41,7 @@ export function serverFlagsOf(
     engine: flags.engine,
     logLevel: flags.logLevel,
     logFormat: 'json',
+    nodesOnHost: String(flags.nodes),
     set: [`timeouts.drain_ms=${DRAIN_MS}`, ...(certificates?.settingsOf(node.id) ?? []), ...flags.set],
   };
 }

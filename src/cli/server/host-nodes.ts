@@ -56,9 +56,10 @@ export function planHostNodes(
     throw new ConfigError([`--nodes ${ids.join(',')}: list each node once, separated by commas`]);
   if (flags.node !== undefined) throw new ConfigError(['--node and --nodes cannot be used together']);
   const nodes = ids.map((id) => {
-    const { config } = loadConfig({ ...flags, node: id }, terminal);
+    const own = { ...flags, node: id, nodesOnHost: String(ids.length) };
+    const { config } = loadConfig(own, terminal);
     const data = dataOf(config.storage.path, id);
-    return { id, config, flags: { ...flags, node: id, data, logFormat: flags.logFormat ?? 'json' } };
+    return { id, config, flags: { ...own, data, logFormat: flags.logFormat ?? 'json' } };
   });
   const zones = new Map(nodes.map(({ id, config }) => [id, ownMember(config).zone]));
   if (new Set(zones.values()).size > 1) {

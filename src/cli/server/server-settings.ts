@@ -1,11 +1,17 @@
 /** Builds a validated configuration from the command line of `kindred server`. */
 
 import { readFileSync } from 'node:fs';
+import { totalmem } from 'node:os';
 import { type Command, Option } from 'commander';
-import type { Config } from '../../config/config.ts';
 import { ConfigError } from '../../config/config-error.ts';
 import { type ConfigFile, decodeConfigFile } from '../../config/config-file.ts';
-import { type ConfigFlag, parseConfig, parseJoinFlag, parseMemberFlag } from '../../config/parse-config.ts';
+import {
+  type ConfigFlag,
+  type ParsedConfig,
+  parseConfig,
+  parseJoinFlag,
+  parseMemberFlag,
+} from '../../config/parse-config.ts';
 import { collect } from '../client/request-options.ts';
 import { expandHome, resolveDataPath } from '../home-path.ts';
 import type { Terminal } from '../output/terminal.ts';
@@ -23,6 +29,8 @@ export interface ServerFlags {
   readonly logLevel?: string;
   readonly logFormat?: string;
   readonly set: readonly string[];
+  /** The number of nodes that the parent process runs, which share the available memory. */
+  readonly nodesOnHost?: string;
 }
 
 /** `--set` can change any setting. The common settings also have their own options. */
@@ -60,7 +68,8 @@ export function addServerOptions(command: Command): Command {
       )
         .argParser(collect)
         .default([], 'none'),
-    );
+    )
+    .addOption(new Option('--nodes-on-host <count>', 'number of nodes that share the memory').hideHelp());
 }
 
 /** Converts the flags back to arguments. */
@@ -75,6 +84,7 @@ export function serverArguments(flags: ServerFlags): string[] {
     ['--engine', flags.engine],
     ['--log-level', flags.logLevel],
     ['--log-format', flags.logFormat],
+    ['--nodes-on-host', flags.nodesOnHost],
   ];
   return [
     ...named.flatMap(([name, value]) => (value === undefined ? [] : [name, value])),
@@ -88,16 +98,20 @@ export function serverArguments(flags: ServerFlags): string[] {
 export function loadConfig(
   flags: ServerFlags,
   terminal: Pick<Terminal, 'environment' | 'outIsTerminal'>,
-): { readonly config: Config; readonly warnings: readonly string[] } {
+): ParsedConfig {
   // If `--config "$FILE"` is used with an unset variable, don't start a node with the default settings.
   if (flags.config === '') throw new ConfigError(['--config is empty: specify a file or omit the option']);
   const name = flags.config ?? terminal.environment['KINDRED_CONFIG'];
+  const nodes = Number(flags.nodesOnHost ?? 1);
+  if (!Number.isInteger(nodes) || nodes < 1)
+    throw new ConfigError(['--nodes-on-host must be a positive integer']);
   return parseConfig({
     file: name === undefined || name === '' ? undefined : openConfigFile(name),
     environment: terminal.environment,
     flags: configFlags(flags),
     terminal: terminal.outIsTerminal,
     resolvePath: resolveDataPath,
+    memory: { machineBytes: totalmem(), containerBytes: process.constrainedMemory(), nodes },
   });
 }
 

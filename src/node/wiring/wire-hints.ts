@@ -1,4 +1,5 @@
 import type { Config } from '../../config/config.ts';
+import { planMemory } from '../../config/memory-budget.ts';
 import type { HintedWrites } from '../../coordinator/hinted-write.ts';
 import type { ReplicaClient } from '../../coordinator/replica-client.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -19,11 +20,11 @@ export function keepHints(
   foundation: Foundation,
   { store, identity, clock }: Pick<ReplicaParts, 'store' | 'identity' | 'clock'>,
   peers: Peers,
-  { limits, dataTypes }: Config,
+  { limits, dataTypes, memory }: Config,
 ): { readonly writes: HintedWrites; readonly calls: Pick<PeerCallHandlers, 'keepHint'> } {
   const deps = { ...foundation, hints: store.hints, identity, clock, peers };
   const writer = new HintedWriter(deps, { ...limits, ...dataTypes });
-  const keeper = new HintKeeper(deps, { bytesWaitingMax: 64 * 1024 * 1024 });
+  const keeper = new HintKeeper(deps, { bytesWaitingMax: planMemory(memory.budgetBytes).hintQueueBytes });
   return {
     writes: {
       write: (...call) => writer.write(...call),

@@ -16,6 +16,7 @@ import { makeDirectory } from '../../data-directory/make-directory.ts';
 import { DeferredDeletion } from '../../deferred-deletion.ts';
 import type {
   DirectoryMark,
+  EngineMemory,
   EngineOperation,
   EngineOptions,
   EntryBlock,
@@ -26,15 +27,8 @@ import { type LargeValueOptions, withLargeValues } from '../../value-files/large
 import { engineError, FailStop } from '../engine-failure.ts';
 import { checkLsmFiles } from './lsm-check.ts';
 
-/**
- * The range of write buffer sizes. A larger buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for
- * 16 MiB). The size is randomized because flushing the buffer to a table delays writes. With equal sizes, all replicas of a key
- * would stall together and no quorum could respond.
- */
-const writeBufferBytesMin = 8 * 2 ** 20;
-const writeBufferBytesMax = 24 * 2 ** 20;
-/** The cache of uncompressed blocks, in addition to the operating system's page cache. */
-const cacheBytes = 64 * 2 ** 20;
+/** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB). */
+const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
 /** With the default of 2 MiB, a store of a few GiB would need thousands of open files. */
 const tableFileBytes = 8 * 2 ** 20;
 
@@ -62,7 +56,7 @@ const beyondTables = Uint8Array.of(0xff, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 
-type LsmOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'random' | 'timers'>;
+type LsmOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'memory' | 'random' | 'timers'>;
 
 /**
  * Verifies and opens the LevelDB database in `path`/lsm, along with its value files. Throws EngineError. A directory that an
@@ -84,7 +78,7 @@ export async function openLsmEngine(
 }
 
 async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmEngine> {
-  const { path, random, timers } = options;
+  const { path, memory = defaultMemory, random, timers } = options;
   const chance = random?.fraction() ?? 0.5;
   const lock = await lockDirectory(path);
   try {
@@ -96,8 +90,10 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     await rm(join(folder, 'LOG.old'), { force: true });
     const level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
       ...binary,
-      writeBufferSize: Math.round(writeBufferBytesMin + chance * (writeBufferBytesMax - writeBufferBytesMin)),
-      cacheSize: cacheBytes,
+      // The size is randomized because flushing the buffer to a table delays writes. With equal sizes, all replicas of a key would
+      // stall together and no quorum could respond.
+      writeBufferSize: Math.round((0.5 + chance) * memory.writeBufferBytes),
+      cacheSize: memory.blockCacheBytes,
       maxFileSize: tableFileBytes,
     });
     const mark = await readDirectoryMark(path);

@@ -1,0 +1,67 @@
+/**
+ * Keeps V8's heap within the node's memory budget (ADR 26). V8 reads its size limits only once, before any JavaScript runs, but it
+ * reads its growth factors at every collection. This module therefore adjusts the growth factors, and never sets a hard limit.
+ */
+
+import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { heapGrowthPercent, type MemoryPlan, nextGarbageBytes } from '../../config/memory-budget.ts';
+
+/** The newest Node version whose V8 is known to have these flags. V8 prints a warning for an unknown flag. */
+const nodeMajorMax = 24;
+
+/**
+ * Applies the limits until the process exits. A V8 flag that the operator passed to Node takes precedence.
+ *
+ * The young generation keeps its size until you call the returned function, so call it once the node has started. Loading modules
+ * blocks the event loop for so long that the young generation could outgrow its limit before this code runs again.
+ */
+export function limitHeap(plan: MemoryPlan): () => void {
+  const nodeMajor = Number.parseInt(process.versions.node, 10);
+  if (nodeMajor > nodeMajorMax) return () => {};
+  const given = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ').replaceAll('_', '-');
+  if (!given.includes('heap-growing-percent')) limitOldGeneration(plan);
+  // The deployment files pass 16, because V8 would choose 1 MiB in a small container. Only a larger size overrides the budget.
+  const givenMib = [...given.matchAll(/semi-space-size=(\d+)/g)].map(([, size]) => Number(size));
+  if (givenMib.some((size) => size > 16)) return () => {};
+  // V8 starts a scavenge when young buffers take four times this size. That must happen before they use up the garbage allowance,
+  // or they would cause a full collection instead.
+  if (nodeMajor === 24)
+    setFlagsFromString(`--scavenger-max-new-space-capacity-mb=${Math.floor(plan.garbageBytesMin / 2 ** 23)}`);
+  let factor = 1;
+  setFlagsFromString('--semi-space-growth-factor=1');
+  return () =>
+    afterCollections(() => {
+      // V8 shrinks the young generation of an idle process, so growth must be able to resume.
+      const next = semiSpaceCapacity() * 1.5 < plan.semiSpaceBytes ? 2 : 1;
+      if (next !== factor) setFlagsFromString(`--semi-space-growth-factor=${next}`);
+      factor = next;
+    });
+}
+
+function limitOldGeneration(plan: MemoryPlan): void {
+  let garbageBytes = plan.garbageBytesMin;
+  let lastCpuMs = 0;
+  afterCollections((entries) => {
+    if (!entries.some(isFullCollection)) return;
+    const { user, system } = process.cpuUsage();
+    const cpuMs = (user + system) / 1000;
+    garbageBytes = nextGarbageBytes(plan, { garbageBytes, cpuMs: cpuMs - lastCpuMs });
+    lastCpuMs = cpuMs;
+    const { used_heap_size: heapBytes, external_memory: bufferBytes } = getHeapStatistics();
+    setFlagsFromString(`--heap-growing-percent=${heapGrowthPercent(heapBytes + bufferBytes, garbageBytes)}`);
+  });
+}
+
+function afterCollections(listener: (entries: readonly object[]) => void): void {
+  new PerformanceObserver((list) => listener(list.getEntries())).observe({ type: 'gc' });
+}
+
+function semiSpaceCapacity(): number {
+  const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space');
+  return young === undefined ? 0 : young.space_used_size + young.space_available_size;
+}
+
+function isFullCollection(entry: object): boolean {
+  return (entry as { detail: NodeGCPerformanceDetail }).detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
+}

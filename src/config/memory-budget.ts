@@ -1,0 +1,102 @@
+/** Chooses a node's memory budget, and divides it among the parts of the node. docs/operating/memory.md explains the result. */
+
+const mib = 2 ** 20;
+
+/** The smallest budget that a node can stay within. */
+export const budgetBytesMin: number = 192 * mib;
+
+/**
+ * The memory that doesn't depend on the budget: Node.js, the code, the allocator's free lists and the history of request IDs. That
+ * history has a fixed size, because a shorter one would weaken the guarantees for retries.
+ */
+const fixedBytes = 128 * mib;
+
+/** The rest of the memory is left to the page cache, which serves the reads that miss the node's own caches. */
+const availableShares = { container: 3 / 4, machine: 1 / 2 } as const;
+
+export interface AvailableMemory {
+  readonly machineBytes: number;
+  /** The limit of the process's cgroup. If there is no limit, the system reports 0 or a huge number. */
+  readonly containerBytes: number;
+  /** The number of nodes that share this memory. */
+  readonly nodes: number;
+}
+
+export interface MemoryBudget {
+  readonly bytes: number;
+  /** `minimum` means that the node's share of the available memory is below `budgetBytesMin`. */
+  readonly source: 'setting' | 'container' | 'machine' | 'minimum';
+}
+
+/** A machine on which every size reaches its maximum. Tests and the simulator use it, so that they behave the same everywhere. */
+const largeMachine: AvailableMemory = { machineBytes: 8192 * mib, containerBytes: 0, nodes: 1 };
+
+export function chooseBudget(
+  settingBytes: number | undefined,
+  { machineBytes, containerBytes, nodes }: AvailableMemory = largeMachine,
+): MemoryBudget {
+  if (settingBytes !== undefined) return { bytes: settingBytes, source: 'setting' };
+  const source = containerBytes > 0 && containerBytes < machineBytes ? 'container' : 'machine';
+  const availableBytes = source === 'container' ? containerBytes : machineBytes;
+  const bytes = Math.floor((availableBytes * availableShares[source]) / nodes / mib) * mib;
+  return bytes < budgetBytesMin ? { bytes: budgetBytesMin, source: 'minimum' } : { bytes, source };
+}
+
+export interface MemoryPlan {
+  readonly recordCacheBytes: number;
+  readonly blockCacheBytes: number;
+  /** The average size of the engine's write buffer. A buffer can be 50% larger, and two exist during a flush. */
+  readonly writeBufferBytes: number;
+  readonly bytesInFlight: number;
+  readonly peerQueueBytes: number;
+  /** The hints that are waiting to be written to disk. */
+  readonly hintQueueBytes: number;
+  readonly watchLogBytes: number;
+  /** The target size of each half of V8's young generation. V8 grows them by doubling, so they can end up a third larger. */
+  readonly semiSpaceBytes: number;
+  /** The range of the garbage that can accumulate between full collections. See `nextGarbageBytes`. */
+  readonly garbageBytesMin: number;
+  readonly garbageBytesMax: number;
+}
+
+/** Each part gets a share of the budget, up to the size beyond which it stops making a typical node faster. */
+export function planMemory(budgetBytes: number): MemoryPlan {
+  const part = (share: number, mibMax: number): number =>
+    Math.min(mibMax, Math.floor((share * (budgetBytes - fixedBytes)) / mib)) * mib;
+  return {
+    recordCacheBytes: part(1 / 4, 64),
+    blockCacheBytes: part(1 / 32, 8),
+    writeBufferBytes: part(1 / 16, 16),
+    bytesInFlight: part(1 / 8, 256),
+    // This queue holds requests that were in flight, so it has no share of its own. It grows only while a peer is slow.
+    peerQueueBytes: part(1 / 8, 64),
+    hintQueueBytes: part(1 / 16, 64),
+    watchLogBytes: part(1 / 16, 64),
+    semiSpaceBytes: part(1 / 16, 16),
+    garbageBytesMin: part(1 / 8, 16),
+    garbageBytesMax: part(1 / 8, 256),
+  };
+}
+
+/** A full collection takes about 25 ms of CPU time, so at this interval it costs a few percent. */
+const collectionIntervalMs = 1000;
+
+/**
+ * Returns how much garbage to allow before the next full collection, given the allowance and the CPU time between the last two.
+ * A node allows more garbage only while it would otherwise collect too often, as it would with large values.
+ */
+export function nextGarbageBytes(
+  { garbageBytesMin, garbageBytesMax }: Pick<MemoryPlan, 'garbageBytesMin' | 'garbageBytesMax'>,
+  last: { readonly garbageBytes: number; readonly cpuMs: number },
+): number {
+  const wantedBytes = last.garbageBytes * Math.min(2, collectionIntervalMs / last.cpuMs);
+  return Math.min(garbageBytesMax, Math.max(garbageBytesMin, wantedBytes));
+}
+
+/**
+ * Returns how far the heap may grow before the next full collection, as a percentage of its live size. The lower bound makes this a
+ * soft limit: a node that needs more memory than planned takes it, instead of spending all its time in the collector.
+ */
+export function heapGrowthPercent(liveBytes: number, garbageBytes: number): number {
+  return Math.max(10, Math.round((100 * garbageBytes) / liveBytes));
+}
