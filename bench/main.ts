@@ -2,11 +2,13 @@
 
 import { tmpdir } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { settings as schema } from '../src/config/settings.ts';
 import { untaggedReleases } from '../tools/releases.ts';
 import { type ClientName, clientNames, runClients } from './commands/clients.ts';
 import { type CompareOptions, runCompare, runProfile } from './commands/compare.ts';
 import { runEarlier } from './commands/earlier.ts';
 import { runExplain } from './commands/explain.ts';
+import { bucketNames, type HeadlineOptions, runHeadline } from './commands/headline.ts';
 import { runHotKey } from './commands/hot-key.ts';
 import { runLatency } from './commands/latency.ts';
 import { runLinearizable } from './commands/linearizable.ts';
@@ -15,13 +17,16 @@ import { runNodes } from './commands/nodes.ts';
 import { runOverload } from './commands/overload.ts';
 import { type PeersOptions, runCassandra, runPeers } from './commands/peers.ts';
 import { runRatios } from './commands/ratios.ts';
-import { runScale } from './commands/scale.ts';
+import { runScale, type ScaleOptions } from './commands/scale.ts';
 import { runScan } from './commands/scan.ts';
 import { runSizes } from './commands/sizes.ts';
+import { runSoak } from './commands/soak.ts';
 import { runSteady } from './commands/steady.ts';
 import { runWatch } from './commands/watch.ts';
 import { runYcsb } from './commands/ycsb-run.ts';
 import { runCounters } from './profiling/counters.ts';
+import { type Language, languages } from './real-clients/install.ts';
+import { chosenRows, workloadNames } from './real-clients/workloads.ts';
 import { renderReport, runReport } from './report/report.ts';
 import { type Session, type SessionOptions, withSession } from './session.ts';
 import { prepareCassandra } from './targets/cassandra-jars.ts';
@@ -39,9 +44,66 @@ const program = new Command('npm run bench --')
   .showHelpAfterError('(run with --help for usage)')
   .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : wrongUsage));
 
-measuring('compare', 'compare Kindred with etcd and a no-op baseline (the default; about 3 minutes)', {
-  isDefault: true,
-})
+measuring(
+  'headline',
+  'compare Kindred with etcd through real client libraries (runs if there are no arguments; about 12 minutes)',
+)
+  .option('--clients <list>', 'client libraries', namesOf(languages), [...languages])
+  .option('--buckets <list>', "Kindred's bucket types", namesOf(bucketNames), [...bucketNames])
+  .option(
+    '--rows <list>',
+    `run "all" workloads, or those whose name contains one of these texts: ${workloadNames.join(', ')}`,
+    (text) => text.split(','),
+  )
+  .option(
+    '--keys <count>',
+    'keys in each bucket and in etcd (default: 1000000, or 20000 with --quick)',
+    count(50_000_000),
+  )
+  .option('--nodes <count>', 'number of Kindred nodes; etcd always has three members', count(50), 3)
+  .option('--variants', 'also measure the Go client with direct routing and with a shared pipeline', false)
+  .option('--set <name=value...>', 'settings for the Kindred nodes')
+  .action((flags: HeadlineFlags, command: Command) => {
+    const { clients, buckets, rows, nodes, variants, set: settings = [] } = flags;
+    const unmatched = rows?.find((text) => chosenRows(clients, [text]).length === 0);
+    if (unmatched !== undefined)
+      command.error(`error: no workload of the chosen clients matches --rows "${unmatched}"`);
+    const { rounds, windowMs } = timesOf(flags, { seconds: 3, warmUpMs: 0, rounds: 3 });
+    const keys = flags.keys ?? (flags.quick === true ? 20_000 : 1_000_000);
+    const options = { clients, buckets, rows, keys, nodes, variants, settings, rounds };
+    return withSession(flags, (session) => runHeadline(session, { ...options, seconds: windowMs / 1000 }));
+  });
+
+interface HeadlineFlags
+  extends CommonFlags,
+    Pick<HeadlineOptions, 'clients' | 'buckets' | 'rows' | 'nodes' | 'variants'> {
+  readonly keys?: number;
+  readonly set?: readonly string[];
+}
+
+common(
+  program
+    .command('soak')
+    .description('check that three nodes stay within a memory budget under mixed load (35 minutes)'),
+)
+  .option('--budget-mib <count>', 'memory budget of each node', count(1_000_000), 256)
+  .option('--minutes <number>', 'duration of the load', numberUpTo(1_440), 30)
+  .option('--keys <count>', 'number of keys to load first', count(50_000_000), 1_000_000)
+  .addOption(new Option('--client <name>', 'client library').choices(languages).default('go'))
+  .action(
+    (flags: SessionOptions & { budgetMib: number; minutes: number; keys: number; client: Language }) => {
+      const { budgetMib: budgetMiB, minutes, keys, client } = flags;
+      return withSession(flags, (session) => runSoak(session, { budgetMiB, minutes, keys, client }));
+    },
+  );
+
+measuring(
+  'compare',
+  'compare Kindred with etcd and a no-op baseline on 12 keys (runs if there are only options; about 3 minutes)',
+  {
+    isDefault: true,
+  },
+)
   .option(
     '--connections <count>',
     'total connections for the unary rows, each with its own key',
@@ -255,16 +317,21 @@ common(
 common(
   program
     .command('scale')
-    .description('measure startup time, memory and throughput on one node with many keys (10 minutes)'),
+    .description('measure startup time, memory and throughput with many keys (10 minutes on one node)'),
 )
   .option('--keys <count>', 'number of keys', count(100_000_000), 10_000_000)
   .option('--few-keys <count>', 'number of keys to compare with', count(100_000_000), 100_000)
   .option('--reuse <directory>', 'reuse the data from an earlier run with --keep')
-  .action((flags: SessionOptions & { keys: number; fewKeys: number; reuse?: string }) =>
-    withSession(flags, (session) =>
-      runScale(session, { keys: flags.keys, fewKeys: flags.fewKeys, reuse: flags.reuse }),
-    ),
-  );
+  .option('--nodes <count>', 'number of nodes', count(50), 1)
+  .option('--rounds <count>', 'number of rounds to take the median of', count(100), 1)
+  .option('--seconds <number>', 'length of each measurement window', seconds, 8)
+  .option('--quick', 'skip the warm-up, for a rough result')
+  .action((flags: SessionOptions & ScaleOptions) => {
+    const { keys, fewKeys, nodes, rounds, reuse } = flags;
+    return withSession(flags, (session) =>
+      runScale(session, { keys, fewKeys, nodes, rounds, seconds: flags.seconds, reuse }),
+    );
+  });
 
 common(
   program.command('nodes').description('measure CPU time per operation as the cluster grows (3 minutes)'),
@@ -312,7 +379,8 @@ common(
     else await withSession(flags, (session: Session) => runReport(session, { minutes: flags.minutes }));
   });
 
-await program.parseAsync();
+// Options without a command belong to `compare`, so that scripts that pass them keep working.
+await program.parseAsync(process.argv.length > 2 ? process.argv : [...process.argv, 'headline']);
 
 function measuring(name: string, description: string, options: { isDefault?: boolean } = {}): Command {
   return common(program.command(name, options).description(description))
@@ -325,7 +393,7 @@ function common(command: Command): Command {
   return command
     .addOption(
       new Option('--engine <kind>', "Kindred's storage engine")
-        .choices(['lsm', 'btree', 'memory'])
+        .choices(schema.shape.storage.unwrap().shape.engine.unwrap().options)
         .default('lsm'),
     )
     .option(
@@ -365,8 +433,23 @@ function list(most: number): (text: string) => number[] {
   return (text) => text.split(',').map(count(most));
 }
 
+function namesOf<Name extends string>(choices: readonly Name[]): (text: string) => Name[] {
+  return (text) => {
+    const names = [...new Set(text.split(','))] as Name[];
+    if (names.every((name) => choices.includes(name))) return names;
+    throw new InvalidArgumentError(`must be a comma-separated list of ${choices.join(', ')}`);
+  };
+}
+
+function numberUpTo(most: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text);
+    if (!(value >= 0.1 && value <= most))
+      throw new InvalidArgumentError(`must be a number from 0.1 to ${most}`);
+    return value;
+  };
+}
+
 function seconds(text: string): number {
-  const value = Number(text);
-  if (!(value >= 0.1 && value <= 60)) throw new InvalidArgumentError('must be a number from 0.1 to 60');
-  return value;
+  return numberUpTo(60)(text);
 }

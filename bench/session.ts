@@ -5,6 +5,7 @@ import { readdirSync, rmSync } from 'node:fs';
 import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import type { EngineKind } from '../src/storage/engine.ts';
 import { h2loadVersion } from './load/unary-driver.ts';
 import { warmUp } from './load/warm-up.ts';
 import { inspectMachine, type Machine } from './machine.ts';
@@ -46,7 +47,7 @@ export const systemNames: Readonly<Record<SystemName, string>> = {
 };
 
 export interface SessionOptions {
-  readonly engine: 'lsm' | 'btree' | 'memory';
+  readonly engine: EngineKind;
   /** The parent of the session's temporary directory. */
   readonly directory: string;
   readonly keep: boolean;
@@ -132,8 +133,8 @@ export class Session {
     this.#clusters.clear();
   }
 
-  /** Saves results as JSON and prints the path. */
-  async keepResults(kind: ResultKind, results: object): Promise<void> {
+  /** Saves results as JSON and prints the path, which it also returns. */
+  async keepResults(kind: ResultKind, results: object): Promise<string> {
     await mkdir(resultsDirectory, { recursive: true });
     const at = new Date().toISOString();
     const path = join(resultsDirectory, `${kind}-${at.replaceAll(':', '-')}.json`);
@@ -141,6 +142,7 @@ export class Session {
     const head = { at, commit: await commit(), machine, versions, engine };
     await writeFile(path, `${JSON.stringify({ ...head, ...results }, null, 2)}\n`);
     say(`saved to ${path}`);
+    return path;
   }
 
   #started(name: string, start: () => Promise<Cluster>): Promise<Cluster> {
@@ -222,6 +224,8 @@ export async function withSession(
 
 /** One kind for each benchmark command. */
 export const resultKinds = [
+  'headline',
+  'soak',
   'compare',
   'peers',
   'latency',
@@ -230,6 +234,7 @@ export const resultKinds = [
   'sizes',
   'overload',
   'scale',
+  'cluster-scale',
   'scan',
   'nodes',
   'clients',

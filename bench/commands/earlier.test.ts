@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { pairRatios } from './earlier.ts';
+import { failureTexts, pairRatios } from './earlier.ts';
 
 const rounds = (...cpu: number[]) =>
   cpu.map((cpuMicros) => ({ cpuMicros, perSecond: 1_000_000 / cpuMicros }));
@@ -14,4 +14,12 @@ test('the ratios are unaffected if the machine slows down during the run', () =>
 test('reports no CPU ratio if CPU time is unavailable', () => {
   const unknown = [{ cpuMicros: undefined, perSecond: 10 }];
   expect(pairRatios(unknown, unknown)).toEqual({ cpu: Number.NaN, rate: 1 });
+});
+
+test('names the round and the error of failed operations', () => {
+  const failed = { failuresByCode: { 8: 109, 'connection closed': 2 }, messagesByCode: { 8: 'overloaded' } };
+  expect(failureTexts([{ failuresByCode: {} }, failed])).toEqual([
+    '109 failed in round 2 with RESOURCE_EXHAUSTED (overloaded)',
+    '2 failed in round 2 with connection closed',
+  ]);
 });

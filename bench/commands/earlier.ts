@@ -1,6 +1,7 @@
 /** `bench earlier` compares the cost of gets and puts in this checkout with an earlier commit, in alternating rounds. */
 
 import { join } from 'node:path';
+import { status } from '@grpc/grpc-js';
 import { runCommand } from '../../tools/command.ts';
 import { checkoutOfRelease } from '../../tools/releases.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
@@ -50,11 +51,15 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
   }
   const rows: (PairRatios & { readonly name: string; readonly commit: string })[] = [];
   let failures = 0;
+  const failureLines: string[] = [];
+  const sides = ['this checkout', ...commits.map((commit) => commit.slice(0, 8))];
   for (const [name, spec] of Object.entries(loads)) {
     notify(name);
     const [own = [], ...others] = await inTurn(clusters, spec, options);
     // The earlier commit's failures also count, because they make it look more expensive.
     for (const round of [own, ...others].flat()) failures += round.failures;
+    for (const [index, rounds] of [own, ...others].entries())
+      failureLines.push(...failureTexts(rounds).map((text) => `${name}, ${sides[index]}: ${text}`));
     for (const [index, commit] of commits.entries())
       rows.push({ name, commit: commit.slice(0, 8), ...pairRatios(own, others[index] ?? []) });
   }
@@ -66,7 +71,8 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
     ),
   );
   if (failures > 0) say(`${failures} operations FAILED, so the results are unreliable`);
-  await session.keepResults('earlier', { options, rows, failures });
+  for (const line of failureLines) say(`  ${line}`);
+  await session.keepResults('earlier', { options, rows, failures, failureLines });
   return failures > 0 || !rows.every(({ cpu }) => cpu <= cpuTimesMax) ? 1 : 0;
 }
 
@@ -75,6 +81,19 @@ export function pairRatios(own: readonly Cost[], earlier: readonly Cost[]): Pair
   const ratio = (figure: keyof Cost): number =>
     median(own.map((round, at) => (round[figure] ?? Number.NaN) / (earlier[at]?.[figure] ?? Number.NaN)));
   return { cpu: ratio('cpuMicros'), rate: ratio('perSecond') };
+}
+
+/** Describes each kind of failure in each round. */
+export function failureTexts(
+  rounds: readonly Pick<LoadFigures, 'failuresByCode' | 'messagesByCode'>[],
+): string[] {
+  return rounds.flatMap(({ failuresByCode, messagesByCode }, round) =>
+    Object.entries(failuresByCode).map(([code, count]) => {
+      const message = messagesByCode?.[code];
+      const error = `${status[Number(code)] ?? code}${message === undefined ? '' : ` (${message})`}`;
+      return `${count} failed in round ${round + 1} with ${error}`;
+    }),
+  );
 }
 
 /** Resolves a name to a commit hash. Checkouts are cached by name, and the meaning of a name such as `HEAD~1` changes. */

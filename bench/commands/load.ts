@@ -69,10 +69,28 @@ export function residentBytes(cluster: Cluster): readonly number[] {
   return cluster.processes.map((server) => server.memory()?.residentBytes ?? 0);
 }
 
+export interface FillSpec extends Pick<LoadSpec, 'target' | 'keys' | 'valueBytes' | 'bucket'> {
+  /** Set this if `bucket` is not linearizable, so that the writes can skip fsync and reach every replica. */
+  readonly acceptsAnyLevel?: boolean;
+  /** Receives the number of keys written so far, after each million. */
+  readonly onProgress?: (keys: number) => void;
+}
+
 /** Writes every key once, using the system's cheapest method. Throws if a write keeps failing. */
-export async function fill(
+export async function fill(cluster: Pick<Cluster, 'endpoints' | 'driver'>, spec: FillSpec): Promise<void> {
+  // A failed write repeats only its own range. Another system's driver always starts at the first key.
+  const step = cluster.driver === undefined ? fillRangeKeys : spec.keys;
+  for (let from = 0; from < spec.keys; from += step) {
+    const keys = Math.min(spec.keys, from + step);
+    await fillRange(cluster, { ...spec, keys }, from);
+    spec.onProgress?.(keys);
+  }
+}
+
+async function fillRange(
   cluster: Pick<Cluster, 'endpoints' | 'driver'>,
-  spec: Pick<LoadSpec, 'target' | 'keys' | 'valueBytes' | 'bucket'>,
+  spec: FillSpec,
+  from: number,
 ): Promise<void> {
   const { target, keys, valueBytes, bucket } = spec;
   // etcd limits requests to 1.5 MiB.
@@ -89,19 +107,20 @@ export async function fill(
       // Write to all replicas, so that a read at ONE finds the key on any node. Skip fsync, because a crashed run is discarded.
       writeLevel: ConsistencyLevel.CONSISTENCY_LEVEL_ALL,
       durability: Durability.DURABILITY_BUFFERED,
+      ...(bucket !== undefined && { bucket }),
       // Linearizable buckets accept no other level.
-      ...(bucket !== undefined && {
-        bucket,
-        writeLevel: plainLoad.writeLevel,
-        durability: plainLoad.durability,
-      }),
-      arrivals: { kind: 'each-once', inFlight },
+      ...(bucket !== undefined &&
+        spec.acceptsAnyLevel !== true && {
+          writeLevel: plainLoad.writeLevel,
+          durability: plainLoad.durability,
+        }),
+      arrivals: { kind: 'each-once', inFlight, from },
     });
     const { operations, failuresByCode } = await driver.run(undefined);
-    if (operations >= keys) return;
+    if (operations >= keys - from) return;
     if (attempt === fillAttemptsMax) {
       throw new Error(
-        `${target}: ${keys - operations} of ${keys} initial puts of ${valueBytes} bytes failed: ${JSON.stringify(failuresByCode)}`,
+        `${target}: ${keys - from - operations} of ${keys - from} initial puts of ${valueBytes} bytes failed: ${JSON.stringify(failuresByCode)}`,
       );
     }
     // A very busy machine can't handle this much concurrency.
@@ -110,6 +129,7 @@ export async function fill(
 }
 
 const fillAttemptsMax = 4;
+const fillRangeKeys = 1_000_000;
 
 /** Returns enough concurrency to saturate the server without filling its memory with values. */
 function inFlightOf(target: LoadJob['target'], valueBytes: number): number {

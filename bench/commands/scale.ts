@@ -1,18 +1,22 @@
-/** `bench scale` compares startup time, memory and throughput on one node with many and with few keys, using 100-byte values. */
+/** `bench scale` compares startup time, memory and throughput with many and with few keys, using 100-byte values. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { whole } from '../report/format.ts';
+import { loadMedian } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
 import type { Memory } from '../targets/server-process.ts';
-import { fill, type LoadSpec, load, plainLoad } from './load.ts';
+import { fill, type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
 
 export interface ScaleOptions {
   readonly keys: number;
   readonly fewKeys: number;
+  readonly nodes: number;
+  readonly rounds: number;
+  readonly seconds: number;
   /** The data directory of an earlier run with `--keep`, to use instead of writing the data again. */
   readonly reuse: string | undefined;
 }
@@ -24,7 +28,7 @@ export interface ScalePoint {
   readonly fillSeconds: number | undefined;
   /** The time from process start until the node responds. */
   readonly openSeconds: number;
-  /** Anonymous memory after startup (see `server-process.ts`). This and the next two fields are 0 without /proc. */
+  /** The largest node's anonymous memory after startup (see `server-process.ts`). This and the next two fields are 0 without /proc. */
   readonly ownBytesOpened: number;
   /** The maximum after any of the loads. */
   readonly ownBytes: number;
@@ -35,8 +39,7 @@ export interface ScalePoint {
 }
 
 const openMsMax = 120_000;
-const noMemory: Memory = { residentBytes: 0, ownBytes: 0, mappedBytes: 0 };
-const times = { warmUpMs: 3_000, windowMs: 8_000 };
+const warmUpMsMax = 3_000;
 const update = { shares: { update: 1 }, distribution: 'uniform' } as const;
 const unary = { target: 'kindred', connections: 8, arrivals: { kind: 'closed', inFlight: 8 } } as const;
 const pipelined = {
@@ -55,17 +58,29 @@ const loads: Readonly<Record<string, LoadSpec>> = {
 
 /** Returns exit code 1 if an operation failed. */
 export async function runScale(session: Session, options: ScaleOptions): Promise<number> {
-  const { keys, fewKeys, reuse } = options;
+  const { keys, fewKeys, nodes, reuse } = options;
   for (const each of [fewKeys, keys]) {
-    if (reuse === undefined || existsSync(join(reuse, nameOf(each)))) continue;
+    if (reuse === undefined || existsSync(join(reuse, nameOf(each, nodes)))) continue;
     throw new Error(
-      `${reuse} has no data for ${each} keys; run \`scale --keep\` to create the data and print its location`,
+      `${reuse} has no data for ${each} keys on ${nodesText(nodes)}; run \`scale --keep\` to create the data and print its location`,
     );
   }
-  const points = [await measured(session, reuse, fewKeys), await measured(session, reuse, keys)];
-  say('\none node, values of 100 bytes, uniform\n');
+  const points = [await measured(session, options, fewKeys), await measured(session, options, keys)];
+  say(`\n${nodesText(nodes)}, values of 100 bytes, uniform\n`);
   say(columnTable(scaleHead(points), scaleRows(points)));
-  await session.keepResults('scale', { options, points });
+  say('');
+  say(
+    columnTable(
+      ['keys', '', ...Object.keys(loads).map((name) => `${name} p99 ms`)],
+      points.map((point) => [
+        whole(point.keys),
+        '',
+        ...Object.values(point.p99Ms).map((ms) => ms.toFixed(2)),
+      ]),
+    ),
+  );
+  // The report shows the results for one node.
+  await session.keepResults(nodes === 1 ? 'scale' : 'cluster-scale', { options, points });
   return points.some(({ failures }) => failures > 0) ? 1 : 0;
 }
 
@@ -95,51 +110,70 @@ export function scaleRows(points: readonly ScalePoint[]): readonly (readonly str
   ]);
 }
 
-function nameOf(keys: number): string {
-  return `one-node-${keys}`;
+function nodesText(nodes: number): string {
+  return nodes === 1 ? 'one node' : `${nodes} nodes`;
 }
 
-async function measured(session: Session, reuse: string | undefined, keys: number): Promise<ScalePoint> {
-  const name = nameOf(keys);
+function nameOf(keys: number, nodes: number): string {
+  return `${nodesText(nodes).replace(' ', '-')}-${keys}`;
+}
+
+async function measured(session: Session, options: ScaleOptions, keys: number): Promise<ScalePoint> {
+  const { nodes, reuse } = options;
+  const name = nameOf(keys, nodes);
   const start = (): Promise<Cluster> =>
     session.own(name, () =>
       startKindred({
         directory: join(reuse ?? session.directory, name),
         engine: session.engine,
-        nodes: 1,
+        nodes,
+        keepsPorts: nodes > 1,
         readyMsMax: openMsMax,
       }),
     );
   let fillSeconds: number | undefined;
   if (reuse === undefined) {
     const filling = performance.now();
-    await fill(await start(), { target: 'kindred', keys, valueBytes: plainLoad.valueBytes });
-    fillSeconds = (performance.now() - filling) / 1000;
-    notify(`${keys.toLocaleString('en')} keys written in ${fillSeconds.toFixed(0)} s`);
-    await session.stop(name);
+    const onProgress = (written: number): void => {
+      fillSeconds = (performance.now() - filling) / 1000;
+      notify(`${whole(written)} keys written in ${fillSeconds.toFixed(0)} s`);
+    };
+    await fill(await start(), { target: 'kindred', keys, valueBytes: plainLoad.valueBytes, onProgress });
+    // The memory engine would lose its data in a restart.
+    if (session.engine !== 'memory') await session.stop(name);
   }
   const opening = performance.now();
   const cluster = await start();
   const openSeconds = (performance.now() - opening) / 1000;
-  const memory = (): Memory => cluster.processes[0]?.memory() ?? noMemory;
-  const ownBytesOpened = memory().ownBytes;
+  const largest = (figure: keyof Memory): number =>
+    Math.max(...cluster.processes.map((server) => server.memory()?.[figure] ?? 0));
+  const ownBytesOpened = largest('ownBytes');
   await session.warm(cluster);
   const perSecond: Record<string, number> = {};
   const p99Ms: Record<string, number> = {};
   let ownBytes = 0;
   let mappedBytes = 0;
   let failures = 0;
+  const windowMs = options.seconds * 1000;
+  const times = { warmUpMs: Math.min(warmUpMsMax, windowMs), windowMs };
   for (const [load_, spec] of Object.entries(loads)) {
-    const figures = await load(cluster, { ...spec, keys }, times);
+    // Every node gets the same number of connections.
+    const connections = Math.ceil(spec.connections / nodes) * nodes;
+    const rounds: LoadFigures[] = [];
+    while (rounds.length < options.rounds) {
+      // With the same seed, a load would find the keys of the previous load in the cache.
+      const seed = 1 + Math.floor(Math.random() * 2 ** 31);
+      rounds.push(await load(cluster, { ...spec, keys, connections, seed }, times));
+    }
+    const figures = loadMedian(rounds);
     if (figures.failures > 0) {
       say(`${load_} on ${keys} keys: failures ${JSON.stringify(figures.failuresByCode)}`);
       failures += figures.failures;
     }
     perSecond[load_] = figures.perSecond;
     p99Ms[load_] = figures.p99Ms;
-    const now = memory();
-    ownBytes = Math.max(ownBytes, now.ownBytes);
-    mappedBytes = Math.max(mappedBytes, now.mappedBytes);
+    ownBytes = Math.max(ownBytes, largest('ownBytes'));
+    mappedBytes = Math.max(mappedBytes, largest('mappedBytes'));
     notify(`${keys.toLocaleString('en')} keys, ${load_}: ${Math.round(figures.perSecond)}/s`);
   }
   await session.stop(name);

@@ -4,6 +4,9 @@
  * dynamic table size of 0, so every response contains the literal field.
  */
 
+import { unescape as percentDecoded } from 'node:querystring';
+import { varint } from './worker.ts';
+
 export type HeaderFields = readonly (readonly [name: string, value: string])[];
 
 /** Complete fields in the static table, which are encoded as one byte. */
@@ -112,4 +115,16 @@ function huffman(text: string): Buffer {
   // Pad with ones, which are the prefix of the EOS symbol.
   bits = bits.padEnd(Math.ceil(bits.length / 8) * 8, '1');
   return Buffer.from(bits.match(/.{8}/g)?.map((byte) => Number.parseInt(byte, 2)) ?? []);
+}
+
+const messageName = Buffer.from('\x0cgrpc-message');
+
+/** Returns `grpc-message` unless it is absent or Huffman-coded. Kindred's own transport sends it as plain text. */
+export function grpcMessage(block: Buffer): string | undefined {
+  const nameAt = block.indexOf(messageName);
+  const lengthAt = nameAt + messageName.length;
+  const short = block[lengthAt];
+  if (nameAt < 0 || short === undefined || short > 0x7f) return undefined;
+  const [more, from] = short === 0x7f ? varint(block, lengthAt + 1) : [0, lengthAt + 1];
+  return percentDecoded(block.toString('latin1', from, from + short + more));
 }

@@ -5,7 +5,7 @@
  */
 
 import { connect, type Socket } from 'node:net';
-import { grpcStatus, HeaderEncoder, type HeaderFields } from './hpack-static.ts';
+import { grpcMessage, grpcStatus, HeaderEncoder, type HeaderFields } from './hpack-static.ts';
 
 /** Receives the response on one stream. */
 export interface StreamListener {
@@ -14,7 +14,7 @@ export interface StreamListener {
   /**
    * Called last. `failure` is `undefined` if the gRPC status is OK, or a reason such as `8`, `RST_STREAM 7` or `connection closed`.
    */
-  end(failure: string | undefined): void;
+  end(failure: string | undefined, message?: string): void;
 }
 
 const frameData = 0;
@@ -249,7 +249,8 @@ export class Http2Connection {
 
   #trailer(id: number, block: Buffer): void {
     const status = grpcStatus(block);
-    this.#endStream(id, status === 0 ? undefined : status === undefined ? 'no grpc-status' : String(status));
+    if (status === 0) this.#endStream(id, undefined);
+    else this.#endStream(id, status === undefined ? 'no grpc-status' : String(status), grpcMessage(block));
   }
 
   #settings(payload: Buffer): void {
@@ -274,10 +275,10 @@ export class Http2Connection {
     if (this.#unsent.length > 0) this.#pump();
   }
 
-  #endStream(id: number, failure: string | undefined): void {
+  #endStream(id: number, failure: string | undefined, message?: string): void {
     const stream = this.#streams.get(id);
     this.#streams.delete(id);
-    stream?.listener.end(failure);
+    stream?.listener.end(failure, message);
   }
 
   #fail(why: string): void {

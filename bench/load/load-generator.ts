@@ -80,7 +80,7 @@ class LoadGenerator {
   readonly #job: LoadJob;
   readonly #workers: readonly Worker[];
   readonly #window: Window;
-  readonly #random = seededRandom(seed);
+  readonly #random: () => number;
   readonly #nextKind: () => OperationKind;
   readonly #keys: KeyChooser;
   readonly #perCall: number;
@@ -89,6 +89,7 @@ class LoadGenerator {
   readonly #sendLag = new LatencyHistogram();
   readonly #seconds: { latencies: LatencyHistogram; failures: number }[] = [];
   readonly #failures: Record<string, number> = {};
+  readonly #messages: Record<string, string> = {};
   /** Every request in the window, if the job reports the slowest ones. */
   readonly #each: SlowRequest[] = [];
   #operations = 0;
@@ -109,10 +110,12 @@ class LoadGenerator {
     this.#job = job;
     this.#workers = workers;
     this.#window = window;
+    this.#random = seededRandom(job.seed ?? seed);
     this.#nextKind = kindChooser(job.mix, this.#random);
     this.#keys = keyChooser(job.mix.distribution, job.keys, this.#random);
     this.#perCall = job.target === 'etcd-txn' ? txnOperations : 1;
-    this.#nextNewKey = job.arrivals.kind === 'each-once' ? 0 : (job.newKeysFrom ?? job.keys);
+    this.#nextNewKey =
+      job.arrivals.kind === 'each-once' ? (job.arrivals.from ?? 0) : (job.newKeysFrom ?? job.keys);
     this.#insertedUpTo = job.newKeysFrom ?? job.keys;
   }
 
@@ -208,8 +211,9 @@ class LoadGenerator {
   #send(worker: Worker, operation: Due): void {
     this.#inFlight++;
     const sent = { ...operation, sentMs: epochMs(), worker: this.#workers.indexOf(worker) };
-    worker.send(operation.kind, operation.key, (failure) => {
+    worker.send(operation.kind, operation.key, (failure, message) => {
       this.#inFlight--;
+      if (failure !== undefined && message !== undefined) this.#messages[failure] ??= message;
       this.#responded(sent, failure);
       // After a failure, a closed loop backs off so that it doesn't flood the node. An open loop keeps its rate.
       if (failure === undefined || this.#job.arrivals.kind === 'open') this.#goOn(worker);
@@ -306,6 +310,7 @@ class LoadGenerator {
         ]),
       ),
       failuresByCode: this.#failures,
+      messagesByCode: this.#messages,
       shed: this.#shed,
       sendLagP99Ms: this.#sendLag.quantileMs(0.99),
       generatorCpuMicros: this.#operations === 0 ? 0 : cpuMicros / this.#operations,

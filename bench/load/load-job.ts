@@ -38,8 +38,8 @@ export type Arrivals =
       /** Whether to queue or shed an operation when all connections are full. */
       readonly whenFull: 'wait' | 'shed';
     }
-  /** Writes every key once, as fast as possible. */
-  | { readonly kind: 'each-once'; readonly inFlight: number };
+  /** Writes every key once, as fast as possible, starting at key number `from` (0 by default). */
+  | { readonly kind: 'each-once'; readonly inFlight: number; readonly from?: number };
 
 export interface LoadJob {
   readonly kind: 'load';
@@ -66,6 +66,8 @@ export interface LoadJob {
   readonly toLeader?: boolean;
   /** The index of the first key to insert. Defaults to `keys`, so every load inserts the same keys. */
   readonly newKeysFrom?: number;
+  /** Determines the sequence of keys. By default, every load uses the same sequence. */
+  readonly seed?: number;
   /** Deadline of each call. */
   readonly timeoutMs?: number;
   /** The fraction of the window's slowest operations to report individually. Defaults to none. */
@@ -86,6 +88,8 @@ export interface LoadSamples extends Samples {
   >;
   /** Failure counts by gRPC status code or connection error. */
   readonly failuresByCode: Readonly<Record<string, number>>;
+  /** The server's first message for each of those codes, if it sent a readable one. */
+  readonly messagesByCode?: Readonly<Record<string, string>>;
   /** The number of operations dropped before sending because all connections were full. */
   readonly shed: number;
   /** The send delay of operations that didn't wait for a connection. This is the generator's share of the latency. */

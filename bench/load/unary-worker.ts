@@ -79,8 +79,8 @@ class UnaryResponse implements StreamListener {
     if (this.#responded !== undefined) this.#chunks.push(chunk);
   }
 
-  end(failure: string | undefined): void {
-    if (failure !== undefined) this.#done(failure);
+  end(failure: string | undefined, message?: string): void {
+    if (failure !== undefined) this.#done(failure, message);
     else if (this.#bytes < this.#bytesMin) this.#done(nothingFound);
     else if (this.#responded === undefined) this.#done(undefined);
     else this.#responded(Buffer.concat(this.#chunks).subarray(prefixBytes));

@@ -2,8 +2,8 @@
 
 import type { OperationKind } from '../commands/ycsb.ts';
 
-/** `failure` is a gRPC status code or another reason, or `undefined` on success. */
-export type Done = (failure: string | undefined) => void;
+/** `failure` is a gRPC status code or another reason, or `undefined` on success. `message` is the server's. */
+export type Done = (failure: string | undefined, message?: string) => void;
 
 export interface Worker {
   /** The number of additional operations that the worker can accept. */

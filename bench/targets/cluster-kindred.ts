@@ -1,8 +1,10 @@
 /** Kindred nodes on loopback, each in its own zone. They use the default configuration, which fsyncs before acknowledging. */
 
-import { mkdir, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { stringify } from 'yaml';
+import { parse, stringify } from 'yaml';
+import type { EngineKind } from '../../src/storage/engine.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { type Cluster, startAll } from './cluster.ts';
 import { responds, ServerProcess } from './server-process.ts';
@@ -10,7 +12,7 @@ import { responds, ServerProcess } from './server-process.ts';
 export interface KindredOptions {
   /** The directory for configuration, data and logs. */
   readonly directory: string;
-  readonly engine: 'lsm' | 'btree' | 'memory';
+  readonly engine: EngineKind;
   /** Writes a CPU profile of the first node into this directory when it stops. */
   readonly profileDirectory?: string;
   /** Makes each node write a trace (`node-probe.ts`) to `<node>.json` in this directory when it stops. */
@@ -19,6 +21,10 @@ export interface KindredOptions {
   readonly nodes?: number;
   /** Additional buckets, in the configuration file's format. */
   readonly buckets?: readonly object[];
+  /** Additional settings, as `name=value`. */
+  readonly settings?: readonly string[];
+  /** Restarts the nodes in `directory` on their previous ports, where their peers expect them. */
+  readonly keepsPorts?: boolean;
   /** The startup timeout. */
   readonly readyMsMax?: number;
   /** A checkout of an earlier commit to run instead. See `checkoutOfRelease`. */
@@ -41,7 +47,7 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
   const nodes = Array.from({ length: options.nodes ?? copies }, (_, index) => `n${index + 1}`);
   await mkdir(directory, { recursive: true });
   const ports = await freePorts(nodes.length * 3);
-  const members = nodes.map((id, index) => ({
+  const newMembers = nodes.map((id, index) => ({
     id,
     host,
     client_port: ports[index * 3] as number,
@@ -49,6 +55,10 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
     http_port: ports[index * 3 + 2] as number,
   }));
   const configPath = join(directory, 'kindred.yaml');
+  const members: typeof newMembers =
+    options.keepsPorts === true && existsSync(configPath)
+      ? parse(await readFile(configPath, 'utf8')).members
+      : newMembers;
   await writeFile(
     configPath,
     stringify({
@@ -77,6 +87,7 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
           `--config=${configPath}`,
           `--node=${id}`,
           `--data=${join(directory, id)}`,
+          ...(options.settings ?? []).map((setting) => `--set=${setting}`),
         ],
         logPath: join(directory, `${id}.log`),
         ipc: true,

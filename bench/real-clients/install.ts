@@ -1,0 +1,110 @@
+/** Installs each load program and its pinned dependencies in `.installed`, so that they never become dependencies of Kindred. */
+
+import { spawn } from 'node:child_process';
+import { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { notify } from '../session.ts';
+import { endWithThisProcess } from '../targets/child-processes.ts';
+
+export const languages = ['go', 'typescript', 'python'] as const;
+export type Language = (typeof languages)[number];
+
+/** A program and its arguments. */
+export type CommandLine = readonly [program: string, ...args: string[]];
+
+export type Installation =
+  | { readonly kind: 'installed'; readonly command: CommandLine }
+  | { readonly kind: 'no-toolchain'; readonly advice: string };
+
+interface Recipe {
+  /** Succeeds if the toolchain is installed. */
+  readonly probe: CommandLine;
+  readonly needs: string;
+  /** Copied to the installation directory. The steps run again if these files change. */
+  readonly manifests: readonly string[];
+  readonly steps: readonly CommandLine[];
+  /** Runs every time, because the source of Kindred's client may have changed. */
+  readonly build?: CommandLine;
+  readonly command: CommandLine;
+}
+
+function recipeOf(language: Language, source: string, target: string): Recipe {
+  switch (language) {
+    case 'go': {
+      const program = join(target, 'load');
+      // Go may raise versions in the copy of go.mod to those that Kindred's client requires.
+      const modules = ['-mod=mod', `-modfile=${join(target, 'go.mod')}`];
+      return {
+        probe: ['go', 'version'],
+        needs: 'Go 1.26 or later',
+        manifests: ['go.mod', 'go.sum'],
+        steps: [],
+        build: ['go', 'build', '-C', source, ...modules, '-buildvcs=false', '-o', program, '.'],
+        command: [program],
+      };
+    }
+    case 'typescript':
+      return {
+        probe: ['npm', '--version'],
+        needs: 'npm',
+        manifests: ['package.json', 'package-lock.json'],
+        steps: [['npm', 'ci', '--prefix', target, '--ignore-scripts', '--no-audit', '--no-fund']],
+        command: [process.execPath, join(source, 'main.ts')],
+      };
+    case 'python': {
+      const python = join(target, 'venv', 'bin', 'python');
+      return {
+        probe: ['python3', '-c', 'import ensurepip, sys; sys.exit(sys.version_info < (3, 10))'],
+        needs: 'Python 3.10 or later with its venv module',
+        manifests: ['requirements.txt'],
+        steps: [
+          ['python3', '-m', 'venv', 'venv'],
+          [python, '-m', 'pip', 'install', '--quiet', '--requirement', 'requirements.txt'],
+        ],
+        command: [python, join(source, 'main.py')],
+      };
+    }
+  }
+}
+
+/** Throws if the toolchain is present but the installation fails. The first installation needs network access. */
+export async function install(language: Language): Promise<Installation> {
+  const source = join(import.meta.dirname, language);
+  const target = join(import.meta.dirname, '.installed', language);
+  const { probe, needs, manifests, steps, build, command } = recipeOf(language, source, target);
+  if ((await failureOf(probe, source)) !== undefined)
+    return { kind: 'no-toolchain', advice: `install ${needs}` };
+  const run = async (step: CommandLine): Promise<void> => {
+    const failure = await failureOf(step, target);
+    if (failure !== undefined)
+      throw new Error(`could not install the ${language} load program: ${step.join(' ')}\n${failure}`);
+  };
+  const marker = join(target, 'installed');
+  const wanted = manifests.map((name) => readFileSync(join(source, name), 'utf8')).join('');
+  if (!existsSync(marker) || readFileSync(marker, 'utf8') !== wanted) {
+    notify(`installing the ${language} load program in ${target}`);
+    rmSync(target, { recursive: true, force: true });
+    mkdirSync(target, { recursive: true });
+    for (const name of manifests) copyFileSync(join(source, name), join(target, name));
+    for (const step of steps) await run(step);
+    writeFileSync(marker, wanted);
+  }
+  if (build !== undefined) await run(build);
+  return { kind: 'installed', command };
+}
+
+/** Runs a command, and returns its output if it fails. */
+function failureOf([program, ...args]: CommandLine, cwd: string): Promise<string | undefined> {
+  const child = spawn(program, args, { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
+  endWithThisProcess(child);
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on('data', (chunk) => {
+      output += chunk;
+    });
+  }
+  return new Promise((resolve) => {
+    child.once('error', (error) => resolve(error.message));
+    child.once('close', (code) => resolve(code === 0 ? undefined : output));
+  });
+}

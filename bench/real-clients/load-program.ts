@@ -1,0 +1,131 @@
+/** Runs one client library in its own process, and measures its jobs together with the servers' CPU time and memory. */
+
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { keyChooser } from '../load/key-chooser.ts';
+import { keyName } from '../load/request-template.ts';
+import { median } from '../report/median.ts';
+import { endWithThisProcess } from '../targets/child-processes.ts';
+import type { Cluster } from '../targets/cluster.ts';
+import type { CommandLine } from './install.ts';
+import type { ClientJob, ClientResult } from './typescript/main.ts';
+
+/** Only the Go program supports direct routing and a shared pipeline. */
+export type StoreName = 'kindred' | 'kindred-routed' | 'kindred-pipeline' | 'etcd';
+
+export type Job = Omit<ClientJob, 'keyPrefix'>;
+
+/** The result of one job. Server CPU and memory are NaN without /proc. */
+export interface Figures {
+  readonly perSecond: number;
+  readonly p50Ms: number;
+  readonly p99Ms: number;
+  /** The CPU time of all nodes per call. */
+  readonly serverMicros: number;
+  readonly clientMicros: number;
+  /** The anonymous memory of the largest node at the end of the job. */
+  readonly nodeMiB: number;
+  readonly failures: number;
+  readonly firstError: string;
+}
+
+/** The size of the values that the stores are filled with. */
+export const storedValueBytes = 100;
+const keyPrefix = keyName(storedValueBytes, 0).slice(0, -8);
+/** More than any client reaches, so that a job doesn't repeat its sequence of keys. */
+const callsPerSecondMax = 100_000;
+/** etcd's clients have no default deadline. */
+const overtimeMsMax = 120_000;
+
+export class LoadProgram {
+  readonly #name: string;
+  readonly #cluster: Cluster;
+  readonly #child: ChildProcessWithoutNullStreams;
+  readonly #lines: AsyncIterator<string>;
+  readonly #closed: Promise<unknown>;
+  #errors = '';
+
+  constructor([program, ...args]: CommandLine, store: StoreName, cluster: Cluster) {
+    this.#name = [program, ...args, store].join(' ');
+    this.#cluster = cluster;
+    const child = spawn(program, [...args, store, cluster.endpoints.join(',')]);
+    endWithThisProcess(child);
+    const record = (text: unknown): void => {
+      this.#errors = `${this.#errors}${text}`.slice(-2_000);
+    };
+    child.stderr.on('data', record);
+    child.stdin.on('error', record);
+    child.on('error', record);
+    this.#child = child;
+    this.#closed = new Promise((resolve) => child.once('close', resolve));
+    this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+  }
+
+  /** Rejects if the program or a server exits, or if the job hangs. Failed calls are reported in the result. */
+  async run(job: Job): Promise<Figures> {
+    const { processes } = this.#cluster;
+    const serverCpu = (): number =>
+      processes.reduce((sum, each) => sum + (each.cpuMicros() ?? Number.NaN), 0);
+    const cpuBefore = serverCpu();
+    const { calls, seconds, cpuMicros, ...rest } = await this.#send({ ...job, keyPrefix });
+    return {
+      ...rest,
+      perSecond: calls / seconds,
+      serverMicros: (serverCpu() - cpuBefore) / calls,
+      clientMicros: cpuMicros / calls,
+      nodeMiB: Math.max(...processes.map((each) => each.memory()?.ownBytes ?? Number.NaN)) / 2 ** 20,
+    };
+  }
+
+  [Symbol.dispose](): void {
+    this.#child.kill('SIGKILL');
+  }
+
+  async #send(job: ClientJob): Promise<ClientResult> {
+    const timer = setTimeout(
+      () => {
+        this.#errors += `\nits calls did not return within ${overtimeMsMax / 1000} s`;
+        this.#child.kill('SIGKILL');
+      },
+      job.seconds * 1000 + overtimeMsMax,
+    );
+    this.#child.stdin.write(`${JSON.stringify(job)}\n`);
+    const line = await this.#lines.next();
+    clearTimeout(timer);
+    if (line.done !== true) return JSON.parse(line.value);
+    await this.#closed;
+    for (const server of this.#cluster.processes) server.assertRunning();
+    throw new Error(`the load program stopped: ${this.#name}\n${this.#errors}`);
+  }
+}
+
+/** Writes a new random sequence of key numbers, and returns its path. Every language therefore uses the same distributions. */
+export function drawKeys(
+  directory: string,
+  distribution: 'uniform' | 'zipfian',
+  { keys, seconds }: { readonly keys: number; readonly seconds: number },
+): string {
+  const chooser = keyChooser(distribution, keys, Math.random);
+  const numbers = Buffer.alloc(4 * Math.ceil(seconds * callsPerSecondMax));
+  for (let at = 0; at < numbers.length; at += 4) numbers.writeUInt32LE(chooser.next(), at);
+  const path = join(directory, 'keys');
+  writeFileSync(path, numbers);
+  return path;
+}
+
+/** Takes the median of each figure separately, and adds up the failures. */
+export function medianFigures(rounds: readonly Figures[]): Figures {
+  const of = (name: Exclude<keyof Figures, 'firstError'>): number => median(rounds.map((each) => each[name]));
+  return {
+    perSecond: of('perSecond'),
+    p50Ms: of('p50Ms'),
+    p99Ms: of('p99Ms'),
+    serverMicros: of('serverMicros'),
+    clientMicros: of('clientMicros'),
+    nodeMiB: of('nodeMiB'),
+    failures: rounds.reduce((sum, { failures }) => sum + failures, 0),
+    firstError: rounds.find(({ failures }) => failures > 0)?.firstError ?? '',
+  };
+}
