@@ -206,7 +206,8 @@ func (b *Bucket[T]) List(ctx context.Context, prefix string) iter.Seq2[KeyValue[
 // prefix must not be empty; see [Bucket.DeleteAll].
 //
 // The deletion runs on a node and isn't atomic. If some keys remain, for example because they were written during the
-// deletion, DeletePrefix returns the count so far and an error. Only ctx limits the total time.
+// deletion, DeletePrefix returns the count so far and an error. Only ctx limits the total time, and canceling ctx
+// stops the deletion. A node runs one range deletion at a time, so concurrent calls may wait for each other.
 func (b *Bucket[T]) DeletePrefix(ctx context.Context, prefix string) (deleted uint64, err error) {
 	op := operation{name: "delete prefix", write: true, key: Key{Bucket: b.name}}
 	if prefix == "" {

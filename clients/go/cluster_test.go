@@ -148,6 +148,13 @@ func TestClusterREADME(t *testing.T) {
 	}
 }
 
+func TestClusterEnsureBucketAcceptsQuorumForALinearizableBucket(t *testing.T) {
+	settings := kindred.BucketSettings{ConflictPolicy: kindred.PolicyLinearizable, ReadLevel: kindred.Quorum, WriteLevel: kindred.Quorum}
+	if _, err := dial(t, kindred.WithTimeout(time.Minute)).EnsureBucket(t.Context(), "locks", settings); err != nil {
+		t.Error(err)
+	}
+}
+
 // Each operation gets a new client, which hasn't learned the bucket's policy yet.
 func TestClusterDefaultLevelsSkipLinearizableBuckets(t *testing.T) {
 	ctx, key, one := t.Context(), keyOf(t), kindred.WithConsistency(kindred.One)

@@ -25,7 +25,7 @@ const nodeCertificate = "the certificate of the node "
 var knownFailures = []knownFailure{
 	{
 		regexp.MustCompile("first record does not look like a TLS handshake"),
-		connectFailure{"the port uses plaintext instead of TLS: remove WithTLS, or enable TLS on the node", true},
+		connectFailure{"the port uses plaintext instead of TLS: use a kindred:// URL without WithTLS or KINDRED_CA, or enable TLS on the node", true},
 	},
 	{
 		regexp.MustCompile("signed by unknown authority|certificate is not trusted"),

@@ -131,6 +131,18 @@ func TestFromEnvNamesTheInvalidVariable(t *testing.T) {
 	}
 }
 
+func TestFromEnvNeverQuotesAPrivateKey(t *testing.T) {
+	file := writeFile(t, filepath.Join(t.TempDir(), "cert"), "text")
+	for _, name := range []string{"CA", "CERT", "KEY"} {
+		values := map[string]string{"CERT": file, "KEY": file}
+		values[name] = "-----BEGIN PRIVATE KEY-----\nsecret"
+		setEnv(t, values)
+		if _, err := FromEnv(); err == nil || strings.Contains(err.Error(), "secret") || !strings.Contains(err.Error(), name+" must be the path") {
+			t.Errorf("KINDRED_%s: got %v", name, err)
+		}
+	}
+}
+
 func TestContextText(t *testing.T) {
 	original := NewCausalContext([]byte{0xfb, 0xff})
 	for _, text := range []string{original.Text(), original.String()} {

@@ -132,7 +132,9 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, settings BucketS
 func settingsMismatch(op operation, wanted *kindredv1.CreateBucketRequest, existing map[string]string) error {
 	var differences []string
 	for _, name := range slices.Sorted(maps.Keys(wanted.Settings)) {
-		if want := wanted.Settings[name]; existing[name] != want {
+		// A linearizable bucket accepts quorum as a synonym of its own level.
+		want := wanted.Settings[name]
+		if existing[name] != want && (want != "quorum" || existing[name] != "linearizable") {
 			differences = append(differences, fmt.Sprintf("%s is %s instead of %s", name, cmp.Or(existing[name], "unset"), want))
 		}
 	}

@@ -63,6 +63,12 @@ func tlsFromEnv() (*tls.Config, error) {
 	if (cert == "") != (key == "") {
 		return nil, errors.New("KINDRED_CERT and KINDRED_KEY must be set together")
 	}
+	// The error for a missing file would quote the text, which may be a private key.
+	for _, name := range []string{"KINDRED_CA", "KINDRED_CERT", "KINDRED_KEY"} {
+		if strings.Contains(os.Getenv(name), "-----BEGIN") {
+			return nil, fmt.Errorf("%s must be the path of a file, but it contains PEM text", name)
+		}
+	}
 	config := new(tls.Config)
 	if ca != "" && ca != "system" {
 		pem, err := readText(ca)

@@ -33,7 +33,7 @@ const hangTimeout = time.Minute
 type Server struct {
 	// Endpoint is the node's client address, as host:port.
 	Endpoint string
-	// Client is connected to the node, and is closed with it.
+	// Client is connected to the node, and is closed with it. Its default timeout is one minute, to tolerate busy machines.
 	Client *kindred.Client
 
 	mu      sync.Mutex
@@ -82,7 +82,7 @@ func New(opts ...kindred.Option) (*Server, error) {
 		return nil, fmt.Errorf("kindredtest: the server did not start: %w", err)
 	}
 	s.Endpoint = ready.Endpoint
-	if s.Client, err = kindred.Connect(s.Endpoint, opts...); err != nil {
+	if s.Client, err = kindred.Connect(s.Endpoint, append([]kindred.Option{kindred.WithTimeout(hangTimeout)}, opts...)...); err != nil {
 		return nil, errors.Join(err, s.stop())
 	}
 	return s, nil

@@ -28,10 +28,10 @@ func main() {
 func shop(ctx context.Context, client *kindred.Client) error {
 	// In a linearizable bucket, concurrent updates of a key are applied one after another.
 	settings := kindred.BucketSettings{ConflictPolicy: kindred.PolicyLinearizable}
-	if _, err := client.EnsureBucket(ctx, "carts", settings); err != nil {
+	if _, err := client.EnsureBucket(ctx, "go-carts", settings); err != nil {
 		return err
 	}
-	carts := kindred.NewBucket[Cart](client, "carts")
+	carts := kindred.NewBucket[Cart](client, "go-carts")
 	if err := carts.Put(ctx, "ann", Cart{Items: []string{"milk"}}, kindred.WithTTL(time.Hour)); err != nil {
 		return err
 	}
