@@ -37,7 +37,7 @@ fn misconfiguration(cause: &str) -> Option<String> {
     // Keep the detail that rustls appends, such as "(600 seconds in future)".
     let how_long = || cause.rfind('(').map_or("", |start| &cause[start..]);
     let text = if cause.contains("InvalidContentType") {
-        "the port uses plaintext instead of TLS: remove the tls option, or enable TLS on the node"
+        "the port uses plaintext instead of TLS: use kindred:// without TLS settings, or enable TLS on the node"
             .to_owned()
     } else if cause.contains("UnknownIssuer") || cause.contains("BadSignature") {
         format!(
