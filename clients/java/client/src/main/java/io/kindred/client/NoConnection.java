@@ -64,7 +64,8 @@ record NoConnection(String text, boolean misconfiguration) {
     }
     if (description.startsWith("not an SSL/TLS record")) {
       return misconfiguration(
-          "the port uses plaintext instead of TLS: remove the tls option, or enable TLS on the node");
+          "the port uses plaintext instead of TLS: use kindred:// without TLS settings, or enable"
+              + " TLS on the node");
     }
     if (description.startsWith("unable to find valid certification path")) {
       return misconfiguration(
