@@ -6,8 +6,9 @@
  *     node tools/client-descriptors.ts --check FILE  fails unless the first 64-digit hex word in FILE matches
  *
  * Imported files (google.protobuf) are excluded, because they change with the compiler and no client generates them from here.
- * cluster.proto, access.proto and export.proto are also excluded, because only the `kindred` CLI manages members, permissions and
- * backups.
+ * cluster.proto, access.proto and export.proto are also excluded, because they are for operators. Clients do call CreateBucket from
+ * cluster.proto, through generated stubs or a message that they encode themselves. The hash doesn't cover that code, so only the
+ * conformance suite checks it.
  */
 
 import { execFileSync } from 'node:child_process';

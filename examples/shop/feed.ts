@@ -20,6 +20,7 @@ export class Feed {
     for (;;) {
       try {
         for await (const event of stock.watch()) {
+          if (event.kind === 'error') console.error(`The feed skipped a product: ${event.error.message}`);
           if (event.kind === 'change' && event.value !== undefined)
             this.#publish({ product: event.key, left: event.value.left, sold: event.value.sales.length });
         }

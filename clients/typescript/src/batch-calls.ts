@@ -1,7 +1,7 @@
 /** Builds the calls behind `batchGet` and `batchWrite`. */
 
 import { type BatchKey, type Mutation, runBatch } from './batch.ts';
-import { type Batch, type BatchResult, batchOf } from './batch-results.ts';
+import { type Batch, type BatchResult, type BatchStream, readBatch, writeBatch } from './batch-results.ts';
 import { checkOptions, described, shapes } from './check-options.ts';
 import { InvalidArgument } from './error.ts';
 import { prepared, throwIfClosed } from './failure.ts';
@@ -16,47 +16,43 @@ export function batchGet(
   calls: StreamCalls,
   keys: readonly BatchKey[],
   options: BatchGetOptions,
-): Batch<GetResult> {
+): BatchStream<GetResult> {
   const { endpoints, attempts, requests } = calls;
-  return batchOf(
-    () => keys.length,
-    undefined,
-    async (onResult, left) => {
-      checkOptions(options, shapes.levels, false);
-      checkItems('keys', keys, false);
-      const wireKeys = prepared(false, () => keys.map(({ bucket, key }) => wireKey(bucket, key)));
-      const signal = options.signal ? AbortSignal.any([options.signal, left]) : left;
-      const bucketAt = (place: number): string => keys[place]?.bucket ?? '';
-      const readGroup = (places: readonly number[], onItem: OnResult<GetResult>): Promise<void> => {
-        const read = prepared(false, () => requests.wireReadOptions(bucketAt(places[0] ?? 0), options));
-        throwIfClosed(endpoints, undefined);
-        return runBatch(
-          {
-            isWrite: false,
-            places,
-            requestId: () => undefined,
-            send: (items, { keyValue }, call) =>
-              keyValue.batchGet(
-                { options: read, keys: items.flatMap(({ place }) => wireKeys[place] ?? []) },
-                call,
-              ),
-            read: ({ result }) => (result === undefined ? undefined : getResultOf(result)),
-            onResult: onItem,
-          },
-          attempts,
-          { ...options, signal },
-        );
-      };
-      await runItems(calls, keys, onResult, async (places, onItem) => {
-        // The keys of one call share their options, but the client's defaults don't apply to linearizable buckets.
-        const exact = places.filter((place) => requests.linearizable.has(bucketAt(place)));
-        const skipped = new Set(exact);
-        const others = places.filter((place) => !skipped.has(place));
-        if (exact.length > 0) await readGroup(exact, onItem);
-        if (exact.length === 0 || others.length > 0) await readGroup(others, onItem);
-      });
-    },
-  );
+  return readBatch(async (onResult, left) => {
+    checkOptions(options, shapes.levels, false);
+    checkItems('keys', keys, false);
+    const wireKeys = prepared(false, () => keys.map(({ bucket, key }) => wireKey(bucket, key)));
+    const signal = options.signal ? AbortSignal.any([options.signal, left]) : left;
+    const bucketAt = (place: number): string => keys[place]?.bucket ?? '';
+    const readGroup = (places: readonly number[], onItem: OnResult<GetResult>): Promise<void> => {
+      const read = prepared(false, () => requests.wireReadOptions(bucketAt(places[0] ?? 0), options));
+      throwIfClosed(endpoints, undefined);
+      return runBatch(
+        {
+          isWrite: false,
+          places,
+          requestId: () => undefined,
+          send: (items, { keyValue }, call) =>
+            keyValue.batchGet(
+              { options: read, keys: items.flatMap(({ place }) => wireKeys[place] ?? []) },
+              call,
+            ),
+          read: ({ result }) => (result === undefined ? undefined : getResultOf(result)),
+          onResult: onItem,
+        },
+        attempts,
+        { ...options, signal },
+      );
+    };
+    await runItems(calls, keys, onResult, async (places, onItem) => {
+      // The keys of one call share their options, but the client's defaults don't apply to linearizable buckets.
+      const exact = places.filter((place) => requests.linearizable.has(bucketAt(place)));
+      const skipped = new Set(exact);
+      const others = places.filter((place) => !skipped.has(place));
+      if (exact.length > 0) await readGroup(exact, onItem);
+      if (exact.length === 0 || others.length > 0) await readGroup(others, onItem);
+    });
+  });
 }
 
 export function batchWrite(
@@ -68,7 +64,7 @@ export function batchWrite(
   const batchId = options?.requestId ?? newRequestId();
   // Copy the array, because the caller may refill it while the batch is in flight.
   let items: readonly Mutation[] = [];
-  return batchOf(
+  return writeBatch(
     () => items.length,
     batchId,
     async (onResult) => {

@@ -1,4 +1,4 @@
-/** The results of a batch, which the caller can either await or iterate over. */
+/** The results of a batch. The caller iterates over them, and can also await those of a write. */
 
 import { KindredError } from './error.ts';
 import { deferred } from './waiting.ts';
@@ -16,13 +16,16 @@ export type BatchResult<Result> =
   | { readonly kind: 'failed'; readonly index: number; readonly error: KindredError };
 
 /**
- * The results of a batch.
- *
- * - `await` returns them in the order of the items, and throws {@link BatchError} if any item failed.
- * - `for await` yields each one as it arrives, including those of failed items. If the call itself fails, the loop throws a
- *   KindredError that applies to every item that has no result yet.
+ * Yields each item's result as it arrives, including those of failed items. If the call itself fails, the loop throws a KindredError
+ * that applies to every item that has no result yet.
  */
-export type Batch<Result> = AsyncGenerator<BatchResult<Result>, void, undefined> &
+export type BatchStream<Result> = AsyncGenerator<BatchResult<Result>, void, undefined>;
+
+/**
+ * The results of a batch write. `await` returns them in the order of the items, and throws {@link BatchError} if any item failed.
+ * `for await` reads them as a {@link BatchStream}. If you have done neither when the batch fails, the process emits a warning.
+ */
+export type Batch<Result> = BatchStream<Result> &
   Pick<Promise<BatchSuccess<Result>[]>, 'then' | 'catch' | 'finally'>;
 
 /**
@@ -34,7 +37,7 @@ export class BatchError<Result = unknown> extends KindredError {
   /** The results of all items, in order. */
   readonly results: readonly BatchResult<Result>[];
 
-  constructor(results: readonly BatchResult<Result>[], requestId: Uint8Array | undefined) {
+  constructor(results: readonly BatchResult<Result>[], requestId: Uint8Array) {
     const failed = results.filter((result) => result.kind === 'failed');
     const [{ index, error }] = failed as [(typeof failed)[number]];
     const isNotApplied = results.every((one) => one.kind === 'failed' && one.error.outcome === 'NOT_APPLIED');
@@ -42,7 +45,7 @@ export class BatchError<Result = unknown> extends KindredError {
       `${failed.length} of ${results.length} batch items failed; item ${index}: ${error.message}`,
       {
         ...error,
-        outcome: requestId === undefined ? 'NONE' : isNotApplied ? 'NOT_APPLIED' : 'UNKNOWN',
+        outcome: isNotApplied ? 'NOT_APPLIED' : 'UNKNOWN',
         safeToRetry: failed.every((one) => one.error.safeToRetry),
         requestId,
       },
@@ -58,75 +61,98 @@ export type BatchRun<Result> = (
   left: AbortSignal,
 ) => Promise<void>;
 
-/**
- * Exposes the results of `run`. A write, which has a `requestId`, starts immediately and always runs to completion. A read starts
- * when the caller asks for its results, and is canceled if the caller leaves the loop.
- */
-export function batchOf<Result>(
+/** A batch in flight, with the results that have arrived so far. */
+class RunningBatch<Result> {
+  readonly arrived: BatchResult<Result>[] = [];
+  readonly done: Promise<void>;
+  #changed = deferred();
+  #isOver = false;
+
+  constructor(run: BatchRun<Result>, left: AbortSignal) {
+    this.done = run((result) => {
+      this.arrived.push(result);
+      this.#changed.resolve();
+    }, left);
+    const end = (): void => {
+      this.#isOver = true;
+      this.#changed.resolve();
+    };
+    // The caller receives a failure when it reads the results, which can be much later.
+    this.done.then(end, end);
+  }
+
+  async *results(): BatchStream<Result> {
+    for (let next = 0; next < this.arrived.length || !this.#isOver; ) {
+      const result = this.arrived[next];
+      if (result === undefined) {
+        this.#changed = deferred();
+        await this.#changed.promise;
+      } else {
+        next += 1;
+        yield result;
+      }
+    }
+    await this.done;
+  }
+}
+
+/** Starts a batch read when the caller asks for its results, and cancels it if the caller leaves the loop. */
+export async function* readBatch<Result>(run: BatchRun<Result>): BatchStream<Result> {
+  const left = new AbortController();
+  try {
+    yield* new RunningBatch(run, left.signal).results();
+  } finally {
+    left.abort();
+  }
+}
+
+/** Starts a batch write immediately. It always runs to completion. */
+export function writeBatch<Result>(
   size: () => number,
-  requestId: Uint8Array | undefined,
+  requestId: Uint8Array,
   run: BatchRun<Result>,
 ): Batch<Result> {
-  const arrived: BatchResult<Result>[] = [];
-  const left = new AbortController();
-  let changed = deferred();
-  let isOver = false;
-  let running: Promise<void> | undefined;
-  const wake = (): void => changed.resolve();
-  const end = (): void => {
-    isOver = true;
-    wake();
-  };
-  const start = (): Promise<void> => {
-    if (running !== undefined) return running;
-    running = run((result) => {
-      arrived.push(result);
-      wake();
-    }, left.signal);
-    // The caller receives a failure when it reads the results, which can be much later.
-    running.then(end, end);
-    return running;
-  };
-
-  async function* iterate(): AsyncGenerator<BatchResult<Result>, void, undefined> {
-    const done = start();
-    try {
-      for (let next = 0; next < arrived.length || !isOver; ) {
-        const result = arrived[next];
-        if (result === undefined) {
-          changed = deferred();
-          await changed.promise;
-        } else {
-          next += 1;
-          yield result;
-        }
-      }
-      await done;
-    } finally {
-      if (requestId === undefined) left.abort();
-    }
-  }
+  const batch = new RunningBatch(run, new AbortController().signal);
+  let hasReader = false;
 
   async function inOrder(): Promise<BatchSuccess<Result>[]> {
     let error!: KindredError;
-    await start().catch((failure: KindredError) => {
-      if (arrived.length === 0) throw failure;
+    await batch.done.catch((failure: KindredError) => {
+      if (batch.arrived.length === 0) throw failure;
       error = failure;
     });
     const results = Array.from({ length: size() }, (_, index): BatchResult<Result> => {
       return { kind: 'failed', index, error };
     });
-    for (const result of arrived) results[result.index] = result;
+    for (const result of batch.arrived) results[result.index] = result;
     if (results.every((result) => result.kind === 'ok')) return results;
     throw new BatchError(results, requestId);
   }
 
-  if (requestId !== undefined) void start();
+  const outcome = inOrder();
+  outcome.catch((error: unknown) => {
+    // An invalid batch fails at once, so give the caller time to start reading.
+    setImmediate(() => {
+      if (hasReader) return;
+      process.emitWarning(`a batch write failed, and its results were not read: ${error}`, 'KindredWarning');
+    });
+  });
+
+  function read(): typeof outcome {
+    hasReader = true;
+    return outcome;
+  }
+
+  async function* iterate(): BatchStream<Result> {
+    hasReader = true;
+    yield* batch.results();
+  }
+
   const awaitable: Pick<Batch<Result>, 'then' | 'catch' | 'finally'> = {
-    // biome-ignore lint/suspicious/noThenProperty: a batch is meant to be awaited
-    then: (onResults, onError) => inOrder().then(onResults, onError),
-    catch: (onError) => inOrder().catch(onError),
-    finally: (onEnd) => inOrder().finally(onEnd),
+    // biome-ignore lint/suspicious/noThenProperty: a batch write is meant to be awaited
+    then: (onResults, onError) => read().then(onResults, onError),
+    catch: (onError) => read().catch(onError),
+    finally: (onEnd) => read().finally(onEnd),
   };
   return Object.assign(iterate(), awaitable);
 }

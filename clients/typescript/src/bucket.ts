@@ -1,6 +1,5 @@
 /** A typed view of a bucket. It decodes values and resolves siblings, so that a read returns either one value or nothing. */
 
-import { BatchError } from './batch-results.ts';
 import { checkOptions, described, shapes } from './check-options.ts';
 import type { Client } from './client.ts';
 import { type Codec, jsonCodec } from './codec.ts';
@@ -52,9 +51,13 @@ export interface BucketEntry<T> {
   readonly value: T;
 }
 
-/** An event of a typed watch. `value` is undefined if the key was deleted. See `WatchEvent` for `gap` and `synced`. */
+/**
+ * An event of a typed watch. `value` is undefined if the key was deleted. An `error` event reports a key whose value can't be decoded
+ * or resolved, and the watch continues after it. See `WatchEvent` for `gap` and `synced`.
+ */
 export type BucketEvent<T> =
   | ({ readonly kind: 'change' } & BucketEntry<T | undefined>)
+  | { readonly kind: 'error'; readonly key: string; readonly error: KindredError }
   | { readonly kind: 'gap' }
   | { readonly kind: 'synced' };
 
@@ -123,8 +126,10 @@ export class Bucket<T> {
         const first = next;
         next += BATCH_KEYS_MAX;
         const batch = items.slice(first, next);
-        for (const { index, answer } of await this.#calls.client.batchGet(batch, { ...options, ...whole }))
-          values[first + index] = this.#valueOf(batch[index]?.key ?? '', answer);
+        for await (const result of this.#calls.client.batchGet(batch, { ...options, ...whole })) {
+          if (result.kind === 'failed') throw result.error;
+          values[first + result.index] = this.#valueOf(batch[result.index]?.key ?? '', result.answer);
+        }
       }
     };
     try {
@@ -132,7 +137,7 @@ export class Bucket<T> {
     } catch (error) {
       // Don't start any more batches.
       next = items.length;
-      throw error instanceof BatchError ? error.cause : error;
+      throw error;
     }
     return values;
   }
@@ -202,7 +207,10 @@ export class Bucket<T> {
     }
   }
 
-  /** Deletes the keys under a prefix, and returns how many were deleted. A key that is written during the call may remain. */
+  /**
+   * Deletes the keys under a prefix, and returns how many were deleted. Fails with ABORTED if keys remain because they changed during
+   * the deletion or had too few replicas. Aborting the call doesn't stop a deletion that has started.
+   */
   deletePrefix(prefix: Key, options: DeletePrefixOptions = {}): Promise<number> {
     return this.#calls.deletePrefix(prefix, options);
   }
@@ -221,16 +229,21 @@ export class Bucket<T> {
   }
 
   #typed(watch: Watch): BucketWatch<T> {
-    const valueIn = (key: string, state: KeyState): T | undefined => this.#valueOf(key, state);
+    const eventOf = (key: string, state: KeyState): BucketEvent<T> => {
+      try {
+        return { kind: 'change', key, value: this.#valueOf(key, state) };
+      } catch (error) {
+        if (!(error instanceof KindredError)) throw error;
+        return { kind: 'error', key, error };
+      }
+    };
     return {
       get resumeToken(): string {
         return watch.resumeToken;
       },
       async *[Symbol.asyncIterator](): AsyncGenerator<BucketEvent<T>, void, undefined> {
-        for await (const event of watch) {
-          if (event.kind !== 'change') yield event;
-          else yield { kind: 'change', key: event.text, value: valueIn(event.text, event.state) };
-        }
+        for await (const event of watch)
+          yield event.kind === 'change' ? eventOf(event.text, event.state) : event;
       },
     };
   }

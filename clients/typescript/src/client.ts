@@ -1,7 +1,7 @@
 import { Attempts, type Progress, type StubCall } from './attempts.ts';
 import type { BatchKey, Mutation } from './batch.ts';
 import { batchGet, batchWrite } from './batch-calls.ts';
-import type { Batch } from './batch-results.ts';
+import type { Batch, BatchStream } from './batch-results.ts';
 import { Bucket, type BucketOptions } from './bucket.ts';
 import { checkOptions, described, optionsProblem, type Shape, shapes } from './check-options.ts';
 import { type CompareOptions, type CompareResult, type Condition, compareResultOf } from './condition.ts';
@@ -174,8 +174,8 @@ export class Client {
 
   /**
    * Creates a bucket unless it exists, and returns true if this call is known to have created it. Fails with FAILED_PRECONDITION if
-   * the existing bucket differs from `settings`. Any number of processes can call this concurrently. The default timeout is 30
-   * seconds.
+   * the existing bucket differs from `settings`. Any number of processes can call this concurrently, in which case more than one
+   * may get true. The default timeout is 30 seconds.
    */
   ensureBucket(name: string, settings: BucketSettings = {}, options: CallOptions = {}): Promise<boolean> {
     return ensureBucket(this.#streamCalls, name, settings, options);
@@ -296,12 +296,12 @@ export class Client {
     );
   }
 
-  /** Reads up to 1,000 keys. Await the batch to get the results in order, or iterate over it to get each one as it arrives. */
-  batchGet(keys: readonly BatchKey[], options: BatchGetOptions = {}): Batch<GetResult> {
+  /** Reads up to 1,000 keys. Iterate over the batch to get each result as it arrives. See also {@link Bucket.getMany}. */
+  batchGet(keys: readonly BatchKey[], options: BatchGetOptions = {}): BatchStream<GetResult> {
     return batchGet(this.#streamCalls, keys, options);
   }
 
-  /** Sends up to 1,000 independent writes immediately. Read the results in the same way as for {@link batchGet}. */
+  /** Sends up to 1,000 independent writes immediately. Await the batch to get the results in order, or iterate over it. */
   batchWrite(mutations: readonly Mutation[], options: BatchWriteOptions = {}): Batch<WriteResult> {
     return batchWrite(this.#streamCalls, mutations, options);
   }

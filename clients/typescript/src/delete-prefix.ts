@@ -29,8 +29,25 @@ export interface DeletePrefixOptions {
 }
 
 const TIMEOUT_MS_DEFAULT = 24 * 60 * 60 * 1000;
-/** A pass skips keys that change while it runs or have too few available replicas. The next pass tries those keys again. */
-const PASSES_MAX = 3;
+const CLEAR_ATTEMPTS_MAX = 3;
+
+/** The deletion finished, but skipped keys that changed while it ran or had too few available replicas. */
+class KeysRemainError extends KindredError {}
+
+/** Deletes a prefix for an adapter, whose callers expect `clear` to succeed while other requests are writing. */
+export async function clearPrefix(
+  bucket: { deletePrefix(prefix: Key): Promise<number> },
+  prefix: Key,
+): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await bucket.deletePrefix(prefix);
+      return;
+    } catch (error) {
+      if (!(error instanceof KeysRemainError) || attempt === CLEAR_ATTEMPTS_MAX) throw error;
+    }
+  }
+}
 
 /** Returns the number of deleted keys. Throws KindredError. */
 export async function deletePrefix(
@@ -71,32 +88,21 @@ class Deletion {
   }
 
   async run(request: StartDeleteRequest): Promise<number> {
-    let deleted = 0;
-    try {
-      for (let pass = 1; ; pass++) {
-        const started = await this.#start(request);
-        this.#hasStarted = true;
-        const { state, counters, error } = await this.#finished(started);
-        const { keys_deleted: count = 0, keys_left: left = 0 } = counters;
-        deleted += count;
-        const isDone = state === State.STATE_DONE;
-        if (isDone && left === 0) return deleted;
-        if (isDone && pass < PASSES_MAX) continue;
-        const message = isDone
-          ? `${left} keys kept changing or had too few available replicas`
-          : 'it was canceled on the node';
-        const status = error ?? ItemStatus.create({ code: ABORTED, message });
-        const history = { isWrite: true, requestId: undefined, attempts: pass, isUncertain: true };
-        throw errorOf(failureOfItem(status, started.endpoint.address), history);
-      }
-    } catch (error) {
-      if (!this.#hasStarted || !(error instanceof KindredError)) throw error;
-      throw new KindredError(
-        `the deletion started, but some keys may remain: ${error.message}`,
-        { ...error, outcome: 'UNKNOWN' },
-        { cause: error.cause },
-      );
-    }
+    const started = await this.#start(request);
+    this.#hasStarted = true;
+    const { state, counters, error } = await this.#finished(started).catch((failure: unknown) => {
+      throw failure instanceof KindredError ? incomplete(failure, KindredError) : failure;
+    });
+    const { keys_deleted: deleted = 0, keys_left: left = 0 } = counters;
+    const isDone = state === State.STATE_DONE;
+    if (isDone && left === 0) return deleted;
+    const message = isDone
+      ? `${left} keys changed or had too few available replicas; run the deletion again`
+      : 'it was canceled on the node';
+    const status = error ?? ItemStatus.create({ code: ABORTED, message });
+    const history = { isWrite: true, requestId: undefined, attempts: 1, isUncertain: true };
+    const failure = errorOf(failureOfItem(status, started.endpoint.address), history);
+    throw incomplete(failure, isDone ? KeysRemainError : KindredError);
   }
 
   /** Retries only if the deletion definitely didn't start. An unnoticed deletion could remove keys after this one has returned. */
@@ -150,6 +156,11 @@ class Deletion {
 }
 
 const ABORTED = 10;
+
+function incomplete(error: KindredError, ErrorType: typeof KindredError): KindredError {
+  const message = `the deletion started, but some keys may remain: ${error.message}`;
+  return new ErrorType(message, { ...error, outcome: 'UNKNOWN' }, { cause: error.cause });
+}
 
 /** A node doesn't report a write outcome for StartDelete, but it validates the request before it starts anything. */
 function isNotStarted({ outcome, detail, code }: KindredError): boolean {

@@ -232,7 +232,8 @@ function checkSettings(bucket: Bucket, settings: BucketSettings): void {
     const stored = read(bucket);
     const name = Object.entries(names?.[0] ?? {}).find(([, value]) => value === stored)?.[0];
     const actual = name?.slice(names?.[1].length) ?? stored;
-    if (actual === wanted) continue;
+    // A linearizable bucket accepts QUORUM as a synonym of its own level.
+    if (actual === wanted || (wanted === 'QUORUM' && actual === 'LINEARIZABLE')) continue;
     const advice =
       option === 'conflictPolicy'
         ? 'a conflict policy cannot be changed, so use another bucket name'

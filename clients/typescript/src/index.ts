@@ -1,5 +1,11 @@
 export type { BatchKey, Mutation } from './batch.ts';
-export { type Batch, BatchError, type BatchResult, type BatchSuccess } from './batch-results.ts';
+export {
+  type Batch,
+  BatchError,
+  type BatchResult,
+  type BatchStream,
+  type BatchSuccess,
+} from './batch-results.ts';
 export {
   type Bucket,
   type BucketChange,

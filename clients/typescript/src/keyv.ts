@@ -4,6 +4,7 @@ import { EventEmitter } from 'node:events';
 import { checkAdapterOptions } from './adapter-options.ts';
 import { type Bucket, lastValue } from './bucket.ts';
 import type { Client } from './client.ts';
+import { clearPrefix } from './delete-prefix.ts';
 
 /** Options for a {@link KeyvKindred}. */
 export interface KeyvKindredOptions {
@@ -62,7 +63,7 @@ export class KeyvKindred extends EventEmitter {
 
   /** Deletes the entries of this namespace. */
   async clear(): Promise<void> {
-    await this.#entries.deletePrefix(this.#keyOf(''));
+    await clearPrefix(this.#entries, this.#keyOf(''));
   }
 
   /** Yields the key and the serialized entry of everything in this namespace, in arbitrary order. */

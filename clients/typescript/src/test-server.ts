@@ -13,7 +13,7 @@ import type { ValueLike } from './value.ts';
 export interface TestServer extends AsyncDisposable {
   /** The node's address, as `host:port`. */
   readonly endpoint: string;
-  /** A client for the node. {@link stop} closes it. */
+  /** A client for the node, with a default timeout of 60 seconds to allow for a busy machine. {@link stop} closes it. */
   readonly client: Client;
   /** Moves the node's clock forward, which expires keys. The clock of the test process doesn't change. */
   advanceClock(milliseconds: number): Promise<void>;
@@ -33,7 +33,7 @@ export async function startTestServer(options: ClientOptions = {}): Promise<Test
   let client: Client;
   try {
     endpoint = await node.request('endpoint');
-    client = new Client([endpoint], options);
+    client = new Client([endpoint], { ...options, timeoutMs: options.timeoutMs ?? clientTimeoutMs });
   } catch (error) {
     await node.stop();
     throw error;
@@ -74,6 +74,7 @@ async function createSiblings(
 
 /** These limits only catch a node that hangs. */
 const replyTimeoutMs = 120_000;
+const clientTimeoutMs = 60_000;
 const exitTimeoutMs = 10_000;
 const stderrLengthMax = 16_384;
 

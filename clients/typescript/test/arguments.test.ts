@@ -44,7 +44,7 @@ test.each<[string, (client: Untyped) => unknown]>([
   ['must be the name of a bucket', (client) => client.bucket()],
   ['change: must be a function', (client) => client.update('b', 'k', 'v')],
   ["kind: must be 'put' or 'delete'", (client) => client.batchWrite([{ ...item, kind: 'set' }])],
-  ['keys: must be an array of objects', (client) => client.batchGet(['k'])],
+  ['keys: must be an array of objects', (client) => client.batchGet(['k']).next()],
   ['keys: must be an array', (client) => client.bucket('b').getMany('k')],
   ['must be a number, but got a string', (client) => client.compareAndDelete('b', 'k', { revision: '7' })],
   [

@@ -1,5 +1,5 @@
 import { Status } from 'nice-grpc';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { itemRequestId as serverItemRequestId } from '../../../src/api/key-value/batch.ts';
 import { ErrorDetail, ErrorReason, type ItemStatus, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { itemRequestId } from '../src/requests.ts';
@@ -209,18 +209,39 @@ test('a batch write is sent even if its results are never read', async () => {
   await expect.poll(() => received).toBe(3);
 });
 
-test('an awaited batch returns its results in order', async () => {
+test('an awaited batch write returns its results in order', async () => {
   const reversed = await node({
-    batchGet: async function* () {
-      for (const index of [2, 1, 0]) yield { index, status: undefined, result: found(String(index)) };
+    batchWrite: async function* () {
+      for (const index of [2, 1, 0])
+        yield { index, status: undefined, result: { $case: 'put', value: stored() } };
     },
   });
-  const results = await clientOf([reversed]).batchGet(keys);
-  expect(results.map(({ answer }) => answer.state === 'found' && answer.value.text())).toEqual([
-    '0',
-    '1',
-    '2',
+  const results = await clientOf([reversed]).batchWrite(writes);
+  expect(results.map(({ index }) => index)).toEqual([0, 1, 2]);
+});
+
+test('an async function can return a batch read for its caller to iterate over', async () => {
+  const batch = clientOf([await node({})]).batchGet(keys);
+  expect(await Promise.resolve(batch)).toBe(batch);
+});
+
+test('only the failure of an unread batch write causes a warning', async () => {
+  const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  onTestFinished(() => warn.mockRestore());
+  const client = clientOf([
+    await node({
+      batchWrite: async function* () {
+        yield { index: 0, status: draining, result: undefined };
+      },
+    }),
   ]);
+  const failing = () => client.batchWrite(writes.slice(0, 1), { attempts: 1 });
+  await failureOf(Promise.resolve(failing()));
+  for await (const result of failing()) expect(result.kind).toBe('failed');
+  await failureOf(Promise.resolve(client.batchWrite('invalid' as never)));
+  void client.batchWrite(writes, { attempts: 1 });
+  await expect.poll(() => warn.mock.calls, { timeout: 60_000 }).not.toEqual([]);
+  expect(warn.mock.calls).toEqual([[expect.stringContaining('3 of 3 batch items failed'), 'KindredWarning']]);
 });
 
 test('an awaited batch throws if any item has failed or has no response', async () => {

@@ -155,6 +155,25 @@ describe('a typed bucket', () => {
     onTestFinished(async () => void (await current.return?.()));
     expect((await current.next()).value).toEqual({ kind: 'change', key: 'watched/2', value: 8 });
   });
+
+  test('reports an unreadable key to a watch, and continues', async () => {
+    await client.put('default', 'mixed/text', 'not JSON');
+    await siblings('mixed/raced', 1, 2);
+    const errors: Record<string, string> = {};
+    for await (const event of client.bucket('default').watch('mixed/', { includeCurrent: true })) {
+      if (event.kind === 'synced') break;
+      if (event.kind === 'error') errors[event.key] = event.error.message;
+    }
+    expect(errors).toEqual({
+      'mixed/text': expect.stringContaining('cannot decode'),
+      'mixed/raced': expect.stringContaining('2 siblings'),
+    });
+  });
+});
+
+test('ensureBucket accepts QUORUM as the level of a linearizable bucket', async () => {
+  const settings = { conflictPolicy: 'LINEARIZABLE', readLevel: 'QUORUM', writeLevel: 'QUORUM' } as const;
+  expect(await client.ensureBucket('quorum', settings)).toBe(true);
 });
 
 test('ensureBucket applies every setting, and compares those that the caller names', async () => {
@@ -212,7 +231,7 @@ describe("a client's default levels", () => {
     ['counter', (weak) => weak.counter('exact', 'levels/count').add()],
     ['count', (weak) => weak.count('exact/levels')],
     ['pipeline', (weak) => weak.pipeline().put('exact', 'levels', 'v')],
-    ['batchGet', (weak) => weak.batchGet(keys)],
+    ['getMany', (weak) => weak.bucket('exact').getMany(['absent'])],
     ['batchWrite', (weak) => weak.batchWrite(keys.map((key) => ({ kind: 'delete', ...key })))],
   ])("don't apply to %s in a linearizable bucket", async (_, call) => {
     await expect(Promise.resolve(call(another(defaults)))).resolves.toBeDefined();
@@ -221,8 +240,10 @@ describe("a client's default levels", () => {
   test('still apply to other buckets, and a level in the call is still an error', async () => {
     const weak = another(defaults);
     await weak.get('exact', 'levels');
-    const results = await weak.batchGet(keys);
-    expect(results.map(({ answer }) => answer.report.achieved)).toEqual(['LINEARIZABLE', 'ONE']);
+    const levels: unknown[] = [];
+    for await (const result of weak.batchGet(keys))
+      levels[result.index] = result.kind === 'ok' ? result.answer.report.achieved : result.error;
+    expect(levels).toEqual(['LINEARIZABLE', 'ONE']);
     const rejected = { code: 'INVALID_ARGUMENT' };
     await expect(weak.get('exact', 'k', { consistency: 'ONE' })).rejects.toMatchObject(rejected);
     await expect(weak.pipeline().get('exact', 'k', { consistency: 'ONE' })).rejects.toMatchObject(rejected);

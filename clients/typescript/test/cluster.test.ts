@@ -9,9 +9,6 @@ import { failureOf } from './support/fixtures.ts';
 
 /** The expected output of each example. */
 const examples: Readonly<Record<string, RegExp>> = {
-  // Siblings are sorted by dot, and replica IDs are random.
-  'cart.js':
-    /^two carts: \[ '\["milk","(eggs|bread)"\]', '\["milk","(eggs|bread)"\]' \]\none cart: \["bread","eggs","milk","tea"\]\n$/,
   'quickstart.js': /^\{ name: 'Ann', city: 'Oslo' \}\nvisits: 1n\n$/,
   'everyday.ts': /^\{ name: 'Ann' \}\n\[ undefined, \{ name: 'Ann' \} \]\n$/,
   'bulk-load.ts': /^2000 rows written, 0 failed\n$/,

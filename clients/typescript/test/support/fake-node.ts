@@ -21,6 +21,7 @@ import {
   type UpdateRequest,
   type UpdateResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
+import { OperationServiceDefinition, type StartDeleteResponse } from '../../src/gen/kindred/v1/operation.ts';
 import { TopologyServiceDefinition, type WatchTopologyResponse } from '../../src/gen/kindred/v1/topology.ts';
 import { Dot, ErrorDetail, ReadReport, Version, WriteReport } from '../../src/gen/kindred/v1/types.ts';
 import {
@@ -48,6 +49,7 @@ export interface Behavior {
   ) => AsyncIterable<PipelineResponse>;
   readonly scan?: (request: ScanRequest, context: CallContext) => AsyncIterable<ScanResponse>;
   readonly watch?: (request: WatchRequest, context: CallContext) => AsyncIterable<WatchResponse>;
+  readonly startDelete?: () => Promise<StartDeleteResponse>;
   readonly watchTopology?: () => AsyncIterable<WatchTopologyResponse>;
 }
 
@@ -76,6 +78,13 @@ export class FakeNode {
       update: async (request, context) => update(request, context),
     });
     server.add(WatchServiceDefinition, { watch: behavior.watch ?? rejectAll });
+    server.add(
+      {
+        ...OperationServiceDefinition,
+        methods: { startDelete: OperationServiceDefinition.methods.startDelete },
+      },
+      { startDelete: behavior.startDelete ?? rejectAll },
+    );
     server.add(TopologyServiceDefinition, {
       getTopology: rejectAll,
       locate: rejectAll,

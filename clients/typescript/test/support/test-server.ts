@@ -7,7 +7,7 @@ import { startTestServer, type TestServer } from '../../src/test-server.ts';
 export async function startServer(program: string = join(root, 'bin/kindred.js')): Promise<TestServer> {
   vi.stubEnv('KINDRED_BIN', program);
   try {
-    return await startTestServer({ timeoutMs: 60_000 });
+    return await startTestServer();
   } finally {
     vi.unstubAllEnvs();
   }
