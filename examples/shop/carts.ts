@@ -35,8 +35,8 @@ export class Carts {
 
   /** A cart expires `ttlMs` after its first change, which also discards its record of removals. */
   static async open(client: Client, ttlMs: number): Promise<Carts> {
-    await client.ensureBucket('carts', { conflictPolicy: 'SIBLINGS', defaultTtlMs: ttlMs });
-    return new Carts(client.bucket<Cart>('carts', { resolver: merge }));
+    await client.ensureBucket('shop-carts', { conflictPolicy: 'SIBLINGS', defaultTtlMs: ttlMs });
+    return new Carts(client.bucket<Cart>('shop-carts', { resolver: merge }));
   }
 
   async items(shopper: string): Promise<string[]> {

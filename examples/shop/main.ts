@@ -12,7 +12,7 @@ const { PORT = '3000', SESSION_SECRET } = process.env;
 const visitMs = 24 * 60 * 60 * 1000;
 
 const client = Client.fromEnv();
-await client.ensureBucket('sessions');
+await client.ensureBucket('shop-sessions');
 const carts = await Carts.open(client, visitMs);
 const stock = await Stock.open(client);
 
@@ -24,7 +24,7 @@ const app = createApp({
   stock,
   feed,
   sessions: {
-    store: new KindredStore({ client, bucket: 'sessions' }),
+    store: new KindredStore({ client, bucket: 'shop-sessions' }),
     secret: SESSION_SECRET || randomUUID(),
     cookie: { maxAge: visitMs, sameSite: 'lax' },
     resave: false,

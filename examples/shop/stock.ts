@@ -24,8 +24,8 @@ export class Stock {
 
   /** Adds the products that don't exist yet. Several processes can do this at the same time. */
   static async open(client: Client): Promise<Stock> {
-    await client.ensureBucket('stock', { conflictPolicy: 'LINEARIZABLE' });
-    const shelves = client.bucket<Shelf>('stock');
+    await client.ensureBucket('shop-stock', { conflictPolicy: 'LINEARIZABLE' });
+    const shelves = client.bucket<Shelf>('shop-stock');
     for (const [product, left] of catalog)
       await shelves.update(product, (shelf) => (shelf === undefined ? { left, sales: [] } : undefined));
     return new Stock(shelves);

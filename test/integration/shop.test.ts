@@ -126,11 +126,11 @@ test('the shop keeps its sessions, carts, stock and feed when a node is killed',
   await browser.send('PUT', 'cart/coffee/1');
   await browser.send('POST', 'checkout');
   await expect.poll(() => coffeeFeed.at(-1)).toBe(19);
-  await client.put('carts', shopper, cart, { blind: 'ADD_SIBLING' });
+  await client.put('shop-carts', shopper, cart, { blind: 'ADD_SIBLING' });
   expect(await browser.account()).toEqual({ shopper, cart: [], purchases: ['coffee/1'] });
 
   // If a sale is applied with an unknown outcome, the item stays in the cart. The next checkout must not sell it again.
-  await client.put('carts', shopper, cart, { blind: 'OVERWRITE' });
+  await client.put('shop-carts', shopper, cart, { blind: 'OVERWRITE' });
   expect((await browser.account()).cart).toEqual(['coffee/1']);
   expect(await browser.send('POST', 'checkout')).toEqual({ soldOut: [] });
   expect(await browser.account()).toEqual({ shopper, cart: [], purchases: ['coffee/1'] });

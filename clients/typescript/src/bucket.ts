@@ -9,7 +9,14 @@ import type { KeyState } from './found-key.ts';
 import type { CallOptions, Expiry, Key, ReadOptions, WriteOptions } from './options.ts';
 import { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
 import type { ScanOptions } from './scan.ts';
-import { deletion, type UpdateFunction, type UpdateOptions, type UpdateResult } from './update.ts';
+import {
+  type AsyncResolver,
+  type AsyncUpdateOptions,
+  deletion,
+  type UpdateFunction,
+  type UpdateOptions,
+  type UpdateResult,
+} from './update.ts';
 import { Value } from './value.ts';
 import { compareWritten } from './version.ts';
 import type { Watch, WatchOptions } from './watch.ts';
@@ -18,7 +25,7 @@ import type { Watch, WatchOptions } from './watch.ts';
  * Merges concurrent values into one. It receives at least one value, oldest first. Deletions are omitted, so a value wins over a
  * concurrent deletion. Several clients may merge the same values, so merging a value twice must not change the result.
  */
-export type ValueResolver<T> = (values: readonly T[]) => T;
+export type ValueResolver<T> = (values: readonly T[]) => T | Promise<T>;
 
 /** A resolver for typed buckets that keeps the latest value and discards the others. */
 export function lastValue<T>(values: readonly T[]): T {
@@ -76,7 +83,7 @@ export interface BucketCalls {
   /** The client's resolver for the bucket. */
   readonly resolver: Resolver | undefined;
   /** Updates a key. Unless `options` sets an expiration time, an existing key keeps the one that it has. */
-  update(key: Key, change: UpdateFunction, options: UpdateOptions): Promise<UpdateResult>;
+  update(key: Key, change: UpdateFunction, options: AsyncUpdateOptions): Promise<UpdateResult>;
   deletePrefix(prefix: Key, options: DeletePrefixOptions): Promise<number>;
 }
 
@@ -128,7 +135,7 @@ export class Bucket<T> {
         const batch = items.slice(first, next);
         for await (const result of this.#calls.client.batchGet(batch, { ...options, ...whole })) {
           if (result.kind === 'failed') throw result.error;
-          values[first + result.index] = this.#valueOf(batch[result.index]?.key ?? '', result.answer);
+          values[first + result.index] = await this.#valueOf(batch[result.index]?.key ?? '', result.answer);
         }
       }
     };
@@ -145,7 +152,7 @@ export class Bucket<T> {
   /** Overwrites the key's value and its expiration time. To change a value based on its current contents, use {@link update}. */
   async put(key: Key, value: T, options: BucketPutOptions = {}): Promise<void> {
     checkOptions(options, shapes.typedPut, true);
-    await this.#calls.client.put(this.name, key, this.#encode(key, value), {
+    await this.#calls.client.put(this.name, key, this.encode(key, value), {
       ...options,
       blind: 'OVERWRITE',
     });
@@ -185,7 +192,7 @@ export class Bucket<T> {
       key,
       async (current) => {
         const changed = await change(current && this.#decode(key, current, true));
-        written = changed === undefined || changed === deletion ? undefined : this.#encode(key, changed as T);
+        written = changed === undefined || changed === deletion ? undefined : this.encode(key, changed as T);
         return changed === deletion ? deletion : written;
       },
       { ...options, resolver: this.#resolverOf(key, true) },
@@ -202,7 +209,7 @@ export class Bucket<T> {
   ): AsyncGenerator<BucketEntry<T>, void, undefined> {
     checkOptions(options, shapes.typedList, false);
     for await (const { text, state } of this.#calls.client.scanValues(this.name, { ...options, prefix })) {
-      const value = this.#valueOf(text, state);
+      const value = await this.#valueOf(text, state);
       if (value !== undefined) yield { key: text, value };
     }
   }
@@ -229,9 +236,9 @@ export class Bucket<T> {
   }
 
   #typed(watch: Watch): BucketWatch<T> {
-    const eventOf = (key: string, state: KeyState): BucketEvent<T> => {
+    const eventOf = async (key: string, state: KeyState): Promise<BucketEvent<T>> => {
       try {
-        return { kind: 'change', key, value: this.#valueOf(key, state) };
+        return { kind: 'change', key, value: await this.#valueOf(key, state) };
       } catch (error) {
         if (!(error instanceof KindredError)) throw error;
         return { kind: 'error', key, error };
@@ -248,7 +255,7 @@ export class Bucket<T> {
     };
   }
 
-  #valueOf(key: Key, read: KeyState): T | undefined {
+  async #valueOf(key: Key, read: KeyState): Promise<T | undefined> {
     switch (read.state) {
       case 'absent':
         return undefined;
@@ -265,31 +272,34 @@ export class Bucket<T> {
             { versions, context, outcome: 'NONE', attempts: 1 },
           );
         }
-        const merged = resolver(versions);
+        const merged = await resolver(versions);
         return merged === undefined ? undefined : this.#decode(key, Value.of(merged), false);
       }
     }
   }
 
-  #resolverOf(key: Key, isWrite: boolean): Resolver | undefined {
+  #resolverOf(key: Key, isWrite: boolean): AsyncResolver | undefined {
     const resolver = this.#resolver;
     if (resolver === undefined) return this.#calls.resolver;
-    return (versions) => {
+    return async (versions) => {
       const values = versions
         .filter((version) => version.kind === 'value')
         .sort(compareWritten)
         .map(({ value }) => this.#decode(key, value, isWrite));
       if (values.length === 0) return undefined;
-      const merged = resolver(values);
+      const merged = await resolver(values);
       if (merged === undefined)
         throw new InvalidArgument('resolver', `must return a value for ${this.#named(key)}`).toError(isWrite);
-      return this.#encode(key, merged);
+      return this.encode(key, merged);
     };
   }
 
-  #encode(key: Key, value: T): Value {
+  /** Encodes a value as {@link put} does, for use in a batch or a pipeline. `key` appears only in error messages. */
+  encode(key: Key, value: T): Value {
     try {
       if (value === undefined) throw new Error('it is undefined; to remove a key, use delete');
+      if (typeof (value as PromiseLike<unknown> | null)?.then === 'function')
+        throw new Error('it is a promise; await it first');
       return Value.of(this.#codec.encode(value));
     } catch (cause) {
       const problem = `cannot encode the value of ${this.#named(key)}: ${messageOf(cause)}`;

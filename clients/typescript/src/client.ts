@@ -67,7 +67,13 @@ import {
 import { Session, type SessionOptions } from './session.ts';
 import { StartQueue } from './start-queue.ts';
 import { type Topology, topologyOf, watchTopology } from './topology.ts';
-import { type UpdateFunction, type UpdateOptions, type UpdateResult, updateKey } from './update.ts';
+import {
+  type AsyncUpdateOptions,
+  type UpdateFunction,
+  type UpdateOptions,
+  type UpdateResult,
+  updateKey,
+} from './update.ts';
 import { parseUrl } from './url.ts';
 import type { ValueLike } from './value.ts';
 import { Watch, type WatchOptions } from './watch.ts';
@@ -437,7 +443,7 @@ export class Client {
     bucket: string,
     key: Key,
     change: UpdateFunction,
-    options: UpdateOptions,
+    options: AsyncUpdateOptions,
     keepsExpiryByDefault: boolean,
   ): Promise<UpdateResult> {
     return updateKey(

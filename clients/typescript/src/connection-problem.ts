@@ -15,7 +15,7 @@ const certificate = 'the certificate of the node';
 const tlsErrors: readonly (readonly [RegExp, string])[] = [
   [
     /wrong version number|packet length too long|http request/,
-    'the port uses plaintext instead of TLS: omit the tls option, or enable TLS on the node',
+    'the port uses plaintext instead of TLS: use kindred:// without TLS settings, or enable TLS on the node',
   ],
   [
     /self.signed certificate|unable to (?:get (?:local )?issuer certificate|verify the first certificate)|certificate signature failure/,

@@ -97,7 +97,7 @@ class Deletion {
     const isDone = state === State.STATE_DONE;
     if (isDone && left === 0) return deleted;
     const message = isDone
-      ? `${left} keys changed or had too few available replicas; run the deletion again`
+      ? `${left} keys changed or had too few available replicas`
       : 'it was canceled on the node';
     const status = error ?? ItemStatus.create({ code: ABORTED, message });
     const history = { isWrite: true, requestId: undefined, attempts: 1, isUncertain: true };
@@ -158,7 +158,8 @@ class Deletion {
 const ABORTED = 10;
 
 function incomplete(error: KindredError, ErrorType: typeof KindredError): KindredError {
-  const message = `the deletion started, but some keys may remain: ${error.message}`;
+  const cause = error.message.replace(/\.?\s*Resolution note:.*$/s, '');
+  const message = `the deletion started, but some keys may remain, so call deletePrefix again: ${cause}`;
   return new ErrorType(message, { ...error, outcome: 'UNKNOWN' }, { cause: error.cause });
 }
 

@@ -172,6 +172,8 @@ export class Endpoints {
       if (!this.mayUse(address))
         throw new TypeError(`cannot send the token to ${address} in plaintext: connect with tls`);
     }
+    if (tls?.cert?.includes('PRIVATE KEY') && tls.key?.includes('PRIVATE KEY') === false)
+      throw new TypeError('the client certificate and its private key are swapped');
     this.#tls = tls;
     this.#rotation = [...new Set(addresses)].map((address) => this.at(address));
   }

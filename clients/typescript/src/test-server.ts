@@ -4,6 +4,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import type { Bucket } from './bucket.ts';
 import { Client, type ClientOptions } from './client.ts';
 import { InvalidArgument } from './error.ts';
 import type { Key } from './options.ts';
@@ -19,6 +20,8 @@ export interface TestServer extends AsyncDisposable {
   advanceClock(milliseconds: number): Promise<void>;
   /** Replaces the contents of a key with one sibling for each value. The bucket must keep siblings. */
   createSiblings(bucket: string, key: Key, ...values: readonly ValueLike[]): Promise<void>;
+  /** Encodes the values with the codec of a typed bucket. */
+  createSiblings<T>(bucket: Bucket<T>, key: Key, ...values: readonly T[]): Promise<void>;
   /** Closes the client, stops the node and discards its data. The node also stops if the test process exits. */
   stop(): Promise<void>;
 }
@@ -51,7 +54,11 @@ export async function startTestServer(options: ClientOptions = {}): Promise<Test
       }
       await node.request('ok', { advanceMs: milliseconds });
     },
-    createSiblings: (bucket, key, ...values) => createSiblings(client, bucket, key, values),
+    createSiblings: async (bucket: string | Bucket<unknown>, key: Key, ...values: readonly unknown[]) => {
+      if (typeof bucket === 'string') return createSiblings(client, bucket, key, values as ValueLike[]);
+      const encoded = values.map((value) => bucket.encode(key, value));
+      return createSiblings(client, bucket.name, key, encoded);
+    },
     stop,
     [Symbol.asyncDispose]: stop,
   };
@@ -99,7 +106,7 @@ class NodeProcess {
     this.#ended = new Promise((resolve) => {
       child.on('error', ({ message }) =>
         resolve(
-          `could not run ${program} (${message}); run \`npm install --save-dev kindred-db\`, or set KINDRED_BIN to the path of the kindred executable`,
+          `could not run ${program} (${message}); run \`npm ci\` in a checkout of Kindred, and set KINDRED_BIN to its bin/kindred.js or put the kindred command on PATH`,
         ),
       );
       child.on('close', (code, signal) => resolve(`the test server exited with ${signal ?? `code ${code}`}`));

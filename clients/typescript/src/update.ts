@@ -68,7 +68,16 @@ export interface KeyOperations {
   delete(options: DeleteOptions): Promise<WriteResult>;
 }
 
-export interface UpdateSettings extends UpdateOptions {
+/** Like {@link Resolver}, but may be asynchronous, as the resolver of a typed bucket may be. */
+export type AsyncResolver = (
+  versions: readonly Version[],
+) => ReturnType<Resolver> | Promise<ReturnType<Resolver>>;
+
+export interface AsyncUpdateOptions extends Omit<UpdateOptions, 'resolver'> {
+  readonly resolver?: AsyncResolver | undefined;
+}
+
+export interface UpdateSettings extends AsyncUpdateOptions {
   readonly timeoutMs: number;
   /** Applies `keepExpiry` if the key exists and the options set no other expiration time. */
   readonly keepsExpiryByDefault?: boolean;
@@ -115,7 +124,7 @@ class Update {
   async run(change: UpdateFunction): Promise<UpdateResult> {
     for (;;) {
       const found = await this.#read(this.#options.read?.minContext);
-      const current = this.#current(found);
+      const current = await this.#current(found);
       const changed = await change(current);
       if (changed === undefined) {
         return { value: current, context: found.context, versionsHeld: versionsOf(found).length };
@@ -148,7 +157,7 @@ class Update {
       if (found === undefined) return left;
       const versions = versionsOf(found);
       const merged = await this.#afterWrite(versions, found.context, async () => ({
-        value: resolved(found, resolver),
+        value: await resolved(found, resolver),
       }));
       if (merged === undefined) return left;
       left = { ...merged, context: found.context, versionsHeld: Math.max(1, versions.length) };
@@ -211,7 +220,7 @@ class Update {
     );
   }
 
-  #current(found: GetResult): Value | undefined {
+  async #current(found: GetResult): Promise<Value | undefined> {
     const { resolver } = this.#options;
     if (found.state !== 'conflict' || resolver !== undefined) return resolved(found, resolver);
     const { versions, context } = found;
@@ -293,14 +302,14 @@ function versionsOf(found: GetResult): readonly Version[] {
   return found.state === 'conflict' ? found.versions : found.state === 'found' ? [found.version] : [];
 }
 
-function resolved(found: GetResult, resolver: Resolver | undefined): Value | undefined {
+async function resolved(found: GetResult, resolver: AsyncResolver | undefined): Promise<Value | undefined> {
   switch (found.state) {
     case 'found':
       return found.value;
     case 'absent':
       return undefined;
     case 'conflict': {
-      const value = resolver?.(found.versions);
+      const value = await resolver?.(found.versions);
       return value === undefined ? undefined : Value.of(value);
     }
   }

@@ -74,6 +74,15 @@ describe('a typed bucket', () => {
     expect(await joined.update('ordered', (current) => `${current}d`)).toBe('abcd');
   });
 
+  test('awaits an async resolver, and never stores a promise', async () => {
+    await siblings('awaited', 70, 30);
+    const bucket = client.bucket<number>('default', { resolver: async (values) => Math.max(...values) });
+    expect([await bucket.get('awaited'), await bucket.getMany(['awaited'])]).toEqual([70, [70]]);
+    expect(await bucket.update('awaited', (current = 0) => current + 1)).toBe(71);
+    await expect(bucket.put('awaited', Promise.resolve(1) as never)).rejects.toThrow('it is a promise');
+    expect(await bucket.get('awaited')).toBe(71);
+  });
+
   test("falls back to the client's resolver, and never lets read defaults hide a conflict", async () => {
     await siblings('hidden', ['a'], ['b']);
     const read = { onConflict: 'PICK_LATEST', omitData: true } as const;
@@ -258,4 +267,12 @@ test('a lock in the wrong kind of bucket says which kind it needs', async () => 
 test("a node's HTTP port is reported as the wrong port", async () => {
   const wrong = clientOf([`127.0.0.1:${cluster.nodes[0]?.ports.http}`], { timeoutMs: 30_000 });
   await expect(wrong.get('default', 'k')).rejects.toThrow('HTTP port');
+});
+
+test('a swapped client certificate and key are reported', () => {
+  const tls = {
+    cert: Buffer.from('-----BEGIN PRIVATE KEY-----'),
+    key: Buffer.from('-----BEGIN CERTIFICATE-----'),
+  };
+  expect(() => another({ tls })).toThrow('swapped');
 });

@@ -109,6 +109,7 @@ test('deletePrefix fails if keys remain, but clear tries again', async () => {
   await expect(client.bucket('default').deletePrefix('a')).rejects.toMatchObject({
     code: 'ABORTED',
     outcome: 'UNKNOWN',
+    message: expect.stringContaining('call deletePrefix again'),
   });
   await new KeyvKindred({ client }).clear();
   expect(keysLeft).toEqual([]);

@@ -45,6 +45,12 @@ test('siblings replace the contents of the key', async () => {
   await expect(server.createSiblings('default', 'cart', 'a')).rejects.toThrow('at least two values');
 });
 
+test('a typed bucket encodes its siblings', async () => {
+  const words = server.client.bucket<string>('default', { resolver: (values) => values.join(' ') });
+  await server.createSiblings(words, 'words', 'one', 'two');
+  expect(await words.get('words')).toBe('one two');
+});
+
 test.each(['LAST_WRITE_WINS', 'LINEARIZABLE'] as const)('rejects siblings in a %s bucket', async (policy) => {
   const bucket = policy.toLowerCase();
   await server.client.ensureBucket(bucket, { conflictPolicy: policy });
@@ -52,7 +58,7 @@ test.each(['LAST_WRITE_WINS', 'LINEARIZABLE'] as const)('rejects siblings in a %
 });
 
 test('says how to install a missing executable', async () => {
-  await expect(startServer(join(folder, 'missing'))).rejects.toThrow('npm install --save-dev kindred-db');
+  await expect(startServer(join(folder, 'missing'))).rejects.toThrow('set KINDRED_BIN to its bin/kindred.js');
 });
 
 test('includes the stderr of a server that fails to start', async () => {
