@@ -25,7 +25,7 @@ export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloT
   readonly frameBytesMax?: number;
   /** The maximum size of one call. Default 12 MiB. Must stay below the network's frame limit. */
   readonly callBytesMax?: number;
-  /** How often deadlines are checked. Default 10 ms. */
+  /** The shortest interval between deadline checks, and so the longest that a timeout is reported late. Default 10 ms. */
   readonly deadlineStepMs?: number;
 }
 

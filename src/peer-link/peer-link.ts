@@ -58,6 +58,8 @@ interface Call {
 
 /** If the deadline timer fires late by more than this amount, the process is assumed to have stalled. */
 const stallMs = 1_000;
+/** While calls are pending, the link checks for silence this many times per `silentMsMax`. */
+const silenceChecks = 25;
 /** ReplicaCall.timeout_ms is a uint32. */
 const timeoutMsMax = 0xffff_ffff;
 
@@ -93,8 +95,8 @@ export class PeerLink {
   #failed: { readonly callback: (outcome: CallOutcome) => void; readonly outcome: CallOutcome }[] = [];
   #deadlineTimer: Timer | undefined;
   readonly #silence: PeerSilence;
-  /** The time of the last deadline check. */
-  #watchedMs = 0;
+  /** The time at which `#deadlineTimer` is due. */
+  #checkAtMs = 0;
   /** A lower bound on the deadlines of all pending calls. */
   #earliestDeadlineMs = Number.POSITIVE_INFINITY;
 
@@ -226,7 +228,7 @@ export class PeerLink {
     this.#queue.push(call);
     this.#queuedBytes += bytes;
     if (deadlineMs < this.#earliestDeadlineMs) this.#earliestDeadlineMs = deadlineMs;
-    this.#watchDeadlines();
+    this.#watchDeadlines(startedMs);
     this.#planFlush();
   }
 
@@ -337,14 +339,20 @@ export class PeerLink {
 
   // ---- Deadlines
 
-  #watchDeadlines(): void {
-    if (this.#deadlineTimer !== undefined) return;
-    this.#watchedMs = this.#env.clock.monotonicMs();
-    this.#deadlineTimer = this.#env.timers.after(this.#options.deadlineStepMs, () => {
+  /** Schedules a check for the earliest deadline, or sooner to detect silence. A fixed short period would keep waking the node. */
+  #watchDeadlines(nowMs: number): void {
+    const { deadlineStepMs, silentMsMax } = this.#options;
+    const leftMs = Math.min(this.#earliestDeadlineMs - nowMs, silentMsMax / silenceChecks);
+    if (this.#deadlineTimer !== undefined && this.#checkAtMs <= nowMs + leftMs + deadlineStepMs) return;
+    const delayMs = Math.max(deadlineStepMs, Math.ceil(leftMs));
+    this.#deadlineTimer?.cancel();
+    this.#checkAtMs = nowMs + delayMs;
+    this.#deadlineTimer = this.#env.timers.after(delayMs, () => {
+      const hasStalled = this.#env.clock.monotonicMs() - this.#checkAtMs > stallMs;
       this.#deadlineTimer = undefined;
       this.#expire();
-      this.#disconnectIfSilent();
-      if (this.#calls.size > 0) this.#watchDeadlines();
+      this.#disconnectIfSilent(hasStalled);
+      if (this.#calls.size > 0) this.#watchDeadlines(this.#env.clock.monotonicMs());
     });
   }
 
@@ -378,10 +386,9 @@ export class PeerLink {
     });
   }
 
-  #disconnectIfSilent(): void {
+  #disconnectIfSilent(hasStalled: boolean): void {
     if (!this.connected) return;
     const nowMs = this.#env.clock.monotonicMs();
-    const hasStalled = nowMs - this.#watchedMs > this.#options.deadlineStepMs + stallMs;
     const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, hasStalled });
     if (verdict.kind === 'probe') {
       const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };

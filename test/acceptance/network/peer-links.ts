@@ -206,6 +206,34 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       expect(peer.counters.timedOut).toBe(1);
     });
 
+    test('a pending call sets one timer, and a call with an earlier deadline moves it', async () => {
+      const replica = new Replica();
+      replica.responding = false;
+      const { route } = await serve(replica);
+      const delaysMs: number[] = [];
+      const { timers } = harness.env;
+      const env: Env = {
+        ...harness.env,
+        timers: {
+          after(delayMs, task) {
+            delaysMs.push(delayMs);
+            return timers.after(delayMs, task);
+          },
+          every: (intervalMs, task) => timers.every(intervalMs, task),
+          endOfTick: (task) => timers.endOfTick(task),
+        },
+      };
+      const peer = link(route.address, { env }, { silentMsMax: 3_600_000 });
+      await harness.until(() => peer.connected, 'the connection');
+      delaysMs.length = 0;
+      const outcomes: CallOutcome[] = [];
+      for (const timeoutMs of [100_000, 100_000, 60])
+        peer.call(merge(10), timeoutMs, (outcome) => outcomes.push(outcome));
+      expect(delaysMs).toEqual([expect.closeTo(100_000, -1), expect.closeTo(60, -1)]);
+      await harness.until(() => outcomes.length === 1, 'the timeout');
+      expect(outcomes).toMatchObject([{ kind: 'timed-out' }]);
+    });
+
     test('drops a connection that stays silent while calls are pending, not counting idle time', async () => {
       const replica = new Replica();
       replica.responding = false;
