@@ -75,7 +75,7 @@ export function imageSettings(): {
     environment: Object.fromEntries(
       argumentsOf('ENV')
         .split(/\s+/)
-        .map((setting) => setting.split('=') as [string, string]),
+        .map((setting) => setting.split(/=(.*)/, 2) as [string, string]),
     ),
     healthCheck: JSON.parse(argumentsOf('HEALTHCHECK').replace(/^.* CMD /, '')) as string[],
   };
