@@ -159,6 +159,23 @@ async def test_watch_yields_typed_changes(client: Any, key: str) -> None:
     assert bucket._typed.event(kindred.Gap()) == kindred.Gap()
 
 
+async def test_update_explains_how_to_delete_the_key(client: Any, key: str) -> None:
+    bucket = client.bucket("default", int)
+    await awaited(bucket.put(key, 1))
+    with pytest.raises(KindredError, match="not DELETE; call delete"):
+        await awaited(bucket.update(key, lambda _: kindred.DELETE))
+    assert await awaited(bucket.get(key)) == 1
+
+
+async def test_rejects_unsuitable_resolvers_and_awaitable_values(client: Any, key: str) -> None:
+    with pytest.raises(KindredError, match="latest"):
+        client.bucket("default", resolver=json_set_union)
+    with pytest.raises(KindredError, match="not an async function"):
+        client.bucket("default", resolver=take)
+    with pytest.raises(KindredError, match="await it first"):
+        await awaited(client.bucket("default", codec=Codec(str, bytes.decode)).put(key, asyncio.Future()))
+
+
 async def test_null_is_not_an_absent_key(server: TestServer, client: Any, key: str) -> None:
     bucket = client.bucket("default", resolver=latest)
     server.client.put("default", key, "null")

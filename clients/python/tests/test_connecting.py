@@ -162,6 +162,11 @@ def test_async_client_works_in_successive_event_loops(node: ScriptedNode) -> Non
     asyncio.run(client.close())
 
 
+def test_reports_a_swapped_certificate_and_key() -> None:
+    with pytest.raises(InvalidRequestError, match="swapped"):
+        Client("a:1", tls=Tls(certificate=b"-----BEGIN PRIVATE KEY-----", key=PEM.encode()))
+
+
 FORKING = """
 import asyncio, inspect, os, sys, threading, grpc, kindred
 

@@ -19,6 +19,7 @@ from kindred._operations import Operations
 from kindred._placement import Placements
 from kindred._settings import Settings
 from kindred._wire import bucket_name
+from kindred.errors import InvalidRequestError
 from kindred.options import ReadOptions, Tls, WriteOptions
 from kindred.resolvers import Resolver
 
@@ -151,3 +152,5 @@ def _check_credentials(tls: Tls | None, token: object) -> None:
         pem = getattr(tls, name, None)
         if not (pem is None or isinstance(pem, bytes) or (isinstance(pem, str) and "-----BEGIN" in pem)):
             raise wrong_type(f"tls.{name}", "PEM data, as in Path(...).read_bytes()", pem)
+    if tls and tls.key and "PRIVATE KEY" not in repr(tls.key) and "PRIVATE KEY" in repr(tls.certificate):
+        raise InvalidRequestError("the client certificate and its private key are swapped")

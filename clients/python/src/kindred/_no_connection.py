@@ -19,7 +19,8 @@ _MISCONFIGURATIONS = (
     ),
     (
         "WRONG_VERSION_NUMBER|HTTP_REQUEST|PACKET_LENGTH_TOO_LONG",
-        "the port uses plaintext instead of TLS: omit the tls option, or enable TLS on the node",
+        "the port uses plaintext instead of TLS: use kindred:// without TLS settings, "
+        "or enable TLS on the node",
     ),
     (
         "unable to get (local )?issuer certificate|unable to verify the first certificate"

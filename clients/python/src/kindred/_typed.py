@@ -16,8 +16,10 @@ from kindred._batch import Batch, BatchItem
 from kindred._checks import check, check_function, wrong_type
 from kindred._operations import Operations
 from kindred._steps import Steps
+from kindred._update import Verdict
 from kindred.errors import ConflictError, DecodeError, InvalidRequestError, InvalidTypeError, KindredError
 from kindred.options import Blind
+from kindred.resolvers import json_set_union, last_writer
 from kindred.values import Conflict, GetResult, KeyState, Merged, Value, Version, json_bytes
 from kindred.watch import Changed, Gap, Synced, WatchEvent
 
@@ -78,7 +80,7 @@ class TypedOperations(Generic[V]):
     ) -> None:
         check("bucket", name)
         if resolver is not None:
-            check_function("resolver", resolver)
+            _check_resolver(resolver)
         if codec is None:
             _check_json_type(value_type)
         elif not isinstance(codec, Codec):
@@ -125,6 +127,11 @@ class TypedOperations(Generic[V]):
         wanted: list[V] = []
 
         def encoded(value: V) -> Value:
+            if isinstance(value, Verdict):
+                raise InvalidTypeError(
+                    f"a typed update must return the new value, not {value.name}; call delete to delete the "
+                    "key, raise to leave it unchanged, or use Client.update"
+                )
             wanted.append(value)
             return self.encode(value)
 
@@ -171,6 +178,8 @@ class TypedOperations(Generic[V]):
             raise InvalidRequestError(
                 "None can't be stored, because it stands for an absent key; to delete the key, call delete"
             )
+        if inspect.isawaitable(value):
+            raise InvalidTypeError(f'cannot store an awaitable in bucket "{self.name}"; await it first')
         try:
             data = self._codec.encode(value)
         except (TypeError, ValueError) as error:
@@ -215,6 +224,17 @@ class TypedOperations(Generic[V]):
         if value is None:
             raise DecodeError(self.name, _key_text(key), "it is null, and None stands for an absent key")
         return value
+
+
+def _check_resolver(resolver: object) -> None:
+    check_function("resolver", resolver)
+    if resolver in (last_writer, json_set_union):
+        raise InvalidTypeError(
+            "resolver must merge decoded values, as kindred.resolvers.latest does; pass last_writer or "
+            "json_set_union in the client's resolvers option instead"
+        )
+    if inspect.iscoroutinefunction(resolver):
+        raise InvalidTypeError("resolver must be a regular function, not an async function")
 
 
 def _check_json_type(value_type: object) -> None:
