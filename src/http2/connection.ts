@@ -13,7 +13,6 @@ import type { UploadBudget } from '../core/admission/upload-window.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import type { Env } from '../env/env.ts';
 import { ConnectionLife, type LifeOptions } from './connection-life.ts';
-import { readChunks } from './direct-socket.ts';
 import { FloodGuard } from './flood-guard.ts';
 import {
   ConnectionError,
@@ -128,7 +127,7 @@ export abstract class Connection implements StreamHost, Session {
       },
       options,
     );
-    readChunks(socket, (chunk) => this.#receive(chunk));
+    socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('end', () => {
       this.#gone();
       // The peer has closed its side, so unsent data can be discarded.

@@ -6,7 +6,7 @@
  * it to `outputBytesMax`, the connection is closed, because the peer is sending without reading.
  */
 
-import { DirectWriter, type WritableSocket } from './direct-socket.ts';
+import type { Socket } from 'node:net';
 import type { FloodGuard } from './flood-guard.ts';
 import { flags, frameBytesMax, frameHeadBytes, frameTypes, initialWindow } from './frame.ts';
 import { type HeaderBlock, HpackEncoder } from './hpack-encoder.ts';
@@ -28,7 +28,7 @@ export interface SendingStream {
 }
 
 export interface OutputDependencies {
-  readonly socket: WritableSocket;
+  readonly socket: Pick<Socket, 'write' | 'writableLength' | 'destroyed' | 'destroy'>;
   readonly flushLater: FlushLater;
   /** Notified of each DATA frame, because clients respond to DATA with control frames. */
   readonly guard: Pick<FloodGuard, 'data'>;
@@ -41,7 +41,6 @@ export class Output {
   /** The connection-level flow control window. */
   sendWindow: number = initialWindow;
   readonly #socket: OutputDependencies['socket'];
-  readonly #direct: DirectWriter;
   readonly #later: FlushLater;
   readonly #guard: OutputDependencies['guard'];
   readonly #encoder = new HpackEncoder();
@@ -60,7 +59,6 @@ export class Output {
 
   constructor({ socket, flushLater, guard }: OutputDependencies) {
     this.#socket = socket;
-    this.#direct = new DirectWriter(socket);
     this.#later = flushLater;
     this.#guard = guard;
   }
@@ -219,16 +217,9 @@ export class Output {
     }
     const buffer = this.#buffer;
     this.#length = 0;
-    const isKept = buffer.length <= keptBufferBytes;
-    const written = this.#direct.write(buffer, length);
-    if (written === length) {
-      if (!isKept) this.#buffer = noBytes;
-      for (const listener of waiting) listener();
-      if (this.#sending.size > 0) this.resume();
-      return;
-    }
     this.#buffer = noBytes;
-    this.#socket.write(buffer.subarray(written, length), () => {
+    const isKept = buffer.length <= keptBufferBytes;
+    this.#socket.write(buffer.subarray(0, length), () => {
       // It's now safe to reuse the buffer. A TLS socket may keep reading from it until this callback runs.
       if (isKept && this.#buffer === noBytes) this.#buffer = buffer;
       for (const listener of waiting) listener();
