@@ -123,7 +123,7 @@ const advice = {
   client: {
     plainText: "connect with TLS and trust the cluster's CA (kindred --ca ca.crt)",
     noCertificate:
-      "present a client certificate (kindred --cert alice.crt --key alice.key). Some TLS libraries don't send a certificate that the cluster's CA hasn't signed",
+      "present a client certificate (set KINDRED_CERT and KINDRED_KEY, or use kindred --cert and --key). Some TLS libraries don't send a certificate that the cluster's CA hasn't signed",
   },
   http: {
     plainText: 'use https://',

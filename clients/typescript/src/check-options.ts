@@ -81,8 +81,38 @@ const range = { prefix: bytes, start: bytes, end: bytes };
 const scan = { ...call, ...levels, limit: number, reverse: boolean, resumeToken: string };
 const watch = { ...call, includeCurrent: boolean, resumeToken: string };
 
+type ShapeName =
+  | 'client'
+  | 'call'
+  | 'get'
+  | 'put'
+  | 'delete'
+  | 'touch'
+  | 'compareAndSet'
+  | 'compareAndDelete'
+  | 'levels'
+  | 'batchWrite'
+  | 'putItem'
+  | 'deleteItem'
+  | 'update'
+  | 'lock'
+  | 'dataType'
+  | 'counter'
+  | 'session'
+  | 'pipeline'
+  | 'scan'
+  | 'watch'
+  | 'bucketSettings'
+  | 'bucket'
+  | 'typedRead'
+  | 'typedPut'
+  | 'typedUpdate'
+  | 'typedList'
+  | 'typedWatch'
+  | 'deletePrefix';
+
 /** The options of each call. */
-export const shapes = {
+export const shapes: Readonly<Record<ShapeName, Shape>> = {
   client: {
     timeoutMs: milliseconds,
     attempts: number,
@@ -146,7 +176,7 @@ export const shapes = {
   typedList: { ...strength, signal, timeoutMs: milliseconds, limit: number, reverse: boolean },
   typedWatch: watch,
   deletePrefix: { signal, timeoutMs: milliseconds, all: boolean },
-} as const satisfies Readonly<Record<string, Shape>>;
+};
 
 /** Throws KindredError if an option is unknown or has the wrong type. Options that are undefined are ignored. */
 export function checkOptions(options: unknown, shape: Shape, isWrite: boolean): void {
