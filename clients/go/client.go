@@ -36,7 +36,7 @@ const (
 type Client struct {
 	options   options
 	endpoints *endpoints
-	routing   *routing // Nil unless WithDirectRouting is set.
+	routing   *routing // Nil if every request goes to the endpoints in round-robin order.
 
 	linearizable linearizableBuckets
 
@@ -65,7 +65,7 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	if slices.ContainsFunc(endpoints, isConnectionString) {
 		return nil, errors.New("kindred: each endpoint must be one host:port; pass a URL or a comma-separated list to Connect")
 	}
-	dialed, err := dialAll(endpoints, o.dialOptions())
+	dialed, err := dialAll(endpoints, &o)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +75,8 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	if o.directRouting {
 		c.routing = newRouting(c)
 		c.routing.refresh(Key{}.bucketName())
+	} else if !o.roundRobin && len(o.dial) == 0 && len(endpoints) > 1 {
+		c.routing = newRouting(c)
 	}
 	return c, nil
 }
@@ -110,7 +112,7 @@ func (c *Client) Conn() grpc.ClientConnInterface {
 	return c.route(Key{}, nil).conn
 }
 
-// route picks the endpoint for the next attempt. With direct routing, it prefers a replica of the key. Otherwise, it
+// route picks the endpoint for the next attempt. It prefers a replica of the key, if it knows one. Otherwise, it
 // picks the next configured endpoint, avoiding the previous attempt's endpoint (last) if possible. If no configured
 // endpoint is reachable, for example because those nodes have left the cluster, it picks any node that direct routing
 // has discovered.
@@ -162,6 +164,8 @@ type options struct {
 	write          []WriteOption
 	resolvers      map[string]Resolver
 	directRouting  bool
+	roundRobin     bool
+	batching       *bool // Nil unless WithBatching is set.
 	dial           []grpc.DialOption
 }
 
@@ -235,12 +239,32 @@ func WithResolver(bucket string, resolver Resolver) Option {
 // WithDirectRouting sends each request straight to a replica of its key, which saves a network hop. The client fetches
 // the placement table from the cluster and connects to every node at its advertised address. If no replica of a key is
 // reachable, the request goes to the configured endpoints as usual.
+//
+// Without this option, the client connects only to the configured endpoints. If each of them is the advertised address
+// of a node, a busy client still prefers those that are replicas of the key.
 func WithDirectRouting() Option {
-	return func(o *options) { o.directRouting = true }
+	return func(o *options) { o.directRouting, o.roundRobin = true, false }
+}
+
+// WithoutDirectRouting sends requests to the configured endpoints in round-robin order, whichever nodes store the key.
+func WithoutDirectRouting() Option {
+	return func(o *options) { o.directRouting, o.roundRobin = false, true }
+}
+
+// WithBatching turns automatic batching on or off. With batching, concurrent gets, puts, deletes and CRDT updates share
+// a stream to each node, which saves CPU time on both sides. No call waits for a batch to fill, and each call keeps its
+// own deadline, retries and error. A call whose context has outgoing gRPC metadata is never batched.
+//
+// Batching is on by default, with two exceptions. [WithDialOptions] turns it off, because interceptors and stats
+// handlers would not see the batched calls. WithAttempts(1) turns it off, because a call could not be retried if its
+// stream failed.
+func WithBatching(enabled bool) Option {
+	return func(o *options) { o.batching = &enabled }
 }
 
 // WithDialOptions adds gRPC dial options, such as interceptors. They are applied after the client's own options, so
-// they can override them.
+// they can override them. So that interceptors see exactly the program's calls, this option changes the defaults to
+// WithBatching(false) and [WithoutDirectRouting].
 func WithDialOptions(opts ...grpc.DialOption) Option {
 	return func(o *options) { o.dial = append(o.dial, opts...) }
 }
@@ -257,6 +281,13 @@ func (o *options) validate() error {
 		return errors.New("kindred: an access token requires TLS: use a kindreds:// URL, KINDRED_CA or WithTLS")
 	}
 	return nil
+}
+
+func (o *options) batches() bool {
+	if o.batching != nil {
+		return *o.batching
+	}
+	return len(o.dial) == 0 && o.attempts > 1
 }
 
 func (o *options) currentToken() string {

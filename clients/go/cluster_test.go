@@ -199,3 +199,30 @@ func TestClusterDefaultLevelsSkipLinearizableBuckets(t *testing.T) {
 		t.Errorf("invalid default in another bucket: %v", err)
 	}
 }
+
+// The callers are numerous enough to be batched, and every fourth one sends a request that the node rejects.
+func TestClusterConcurrentCallsKeepTheirOwnResults(t *testing.T) {
+	client, ctx, prefix := dial(t, kindred.WithTimeout(time.Minute)), t.Context(), keyOf(t)
+	var callers sync.WaitGroup
+	for caller := range 64 {
+		callers.Go(func() {
+			key := fmt.Sprint(prefix, "/", caller)
+			if caller%4 == 0 {
+				_, err := client.Get(ctx, "default", key)
+				_, rejected := client.Put(ctx, "missing", key, kindred.Value{})
+				if err != nil || !errors.Is(rejected, kindred.ErrBucketUnknown) || errors.Is(rejected, kindred.ErrOutcomeUnknown) {
+					t.Errorf("the get returned %v, and the put to a missing bucket returned %v", err, rejected)
+				}
+			}
+			_, putErr := client.Put(ctx, "default", key, kindred.Value{Data: []byte(key)})
+			sum, addErr := client.Counter("default", key+"/counter").Add(ctx, int64(caller+1))
+			result, getErr := client.Get(ctx, "default", key)
+			_, deleteErr := client.Delete(ctx, "default", key)
+			found, ok := result.(*kindred.Found)
+			if err := errors.Join(putErr, addErr, getErr, deleteErr); err != nil || !ok || string(found.Value.Data) != key || sum != int64(caller+1) {
+				t.Errorf("caller %d read %v and the sum %d, with error %v", caller, result, sum, err)
+			}
+		})
+	}
+	callers.Wait()
+}

@@ -18,17 +18,27 @@ type endpoint struct {
 	address string
 	conn    *grpc.ClientConn
 	kv      kindredv1.KeyValueServiceClient
+	batcher *batcher // Nil if batching is off.
 	streams streamPool
 }
 
-func dial(address string, opts []grpc.DialOption) (*endpoint, error) {
-	conn, err := grpc.NewClient(address, opts...)
+// fixedWindows turns off gRPC's bandwidth estimation, which sends a ping for nearly every response at low load. The
+// connection window is the largest that the estimation would choose, and gRPC extends a stream's window to fit a larger
+// message. Stream channels keep the estimation, because their windows limit how much a slow consumer buffers.
+var fixedWindows = []grpc.DialOption{grpc.WithStaticConnWindowSize(16 << 20), grpc.WithStaticStreamWindowSize(4 << 20)}
+
+func dial(address string, o *options) (*endpoint, error) {
+	opts := o.dialOptions()
+	conn, err := grpc.NewClient(address, slices.Concat(fixedWindows, opts)...)
 	if err != nil {
 		return nil, fmt.Errorf("kindred: endpoint %q: %w", address, err)
 	}
 	conn.Connect()
 	e := &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
+	if o.batches() {
+		e.batcher = &batcher{kv: e.kv, options: o}
+	}
 	return e, nil
 }
 
@@ -59,10 +69,10 @@ type endpoints struct {
 	watchCursor atomic.Uint32
 }
 
-func dialAll(addresses []string, opts []grpc.DialOption) (*endpoints, error) {
+func dialAll(addresses []string, o *options) (*endpoints, error) {
 	es := new(endpoints)
 	for _, address := range addresses {
-		e, err := dial(address, opts)
+		e, err := dial(address, o)
 		if err != nil {
 			return nil, errors.Join(err, es.close())
 		}

@@ -130,6 +130,9 @@ func (n *fakeNode) BatchWrite(r *kindredv1.BatchWriteRequest, stream grpc.Server
 }
 
 func (n *fakeNode) Pipeline(stream grpc.BidiStreamingServer[kindredv1.PipelineRequest, kindredv1.PipelineResponse]) error {
+	if n.onPipeline == nil {
+		return n.UnimplementedKeyValueServiceServer.Pipeline(stream)
+	}
 	return n.onPipeline(stream)
 }
 
@@ -145,6 +148,9 @@ func (n *fakeNode) Watch(r *kindredv1.WatchRequest, stream grpc.ServerStreamingS
 
 func (n *fakeNode) GetPlacement(_ context.Context, r *kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error) {
 	n.record(r)
+	if n.onPlacement == nil {
+		return nil, status.Error(codes.Unimplemented, "no placement")
+	}
 	return n.onPlacement(r)
 }
 

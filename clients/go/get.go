@@ -210,6 +210,15 @@ func unaryWrite[Request, Response any](
 		// gRPC sets the peer address as soon as it opens a stream for the call. If there is no address, nothing was
 		// sent.
 		var to peer.Peer
+		// Retries are never batched, so a problem that affects only streams costs a call at most one attempt.
+		if b := a.endpoint.batcher; b != nil && a.count == 1 {
+			defer b.inFlight.Add(-1)
+			if b.inFlight.Add(1) >= batchingCallsMin {
+				kv := &batchingClient{KeyValueServiceClient: a.endpoint.kv, batcher: b}
+				response, err = method(kv, ctx, request, grpc.Peer(&to))
+				return kv.sent || to.Addr != nil, err
+			}
+		}
 		response, err = method(a.endpoint.kv, ctx, request, grpc.Peer(&to))
 		return to.Addr != nil, err
 	})

@@ -38,7 +38,7 @@ func Token(bucket, key string) uint64 {
 // Homes returns the node IDs of a key's replicas, in order of preference, as computed by direct routing. It requires
 // [WithDirectRouting].
 func (c *Client) Homes(ctx context.Context, bucket, key string) ([]string, error) {
-	if c.routing == nil {
+	if !c.options.directRouting {
 		return nil, errors.New("kindred: looking up a key's replicas requires WithDirectRouting")
 	}
 	placement, err := c.routing.waitForPlacement(ctx, Key{Bucket: bucket}.bucketName())
@@ -55,12 +55,22 @@ func (c *Client) Homes(ctx context.Context, bucket, key string) ([]string, error
 // refreshInterval is the minimum time between placement requests for a bucket.
 const refreshInterval = time.Second
 
+// Without WithDirectRouting, routing is only an optimization. The client looks up a placement once in this many requests
+// that lack one, so a short-lived program never does. After a failed lookup, it waits for failedLookupPause.
+const (
+	requestsPerLookup = 256
+	failedLookupPause = time.Minute
+)
+
 const partitionBitsMax = 16
 
 // routing maps keys to replicas. It fetches a bucket's placement on first use, and again whenever a response reports a
 // different cluster map version.
 type routing struct {
 	client *Client
+	// listedOnly restricts routing to the configured endpoints.
+	listedOnly bool
+	misses     atomic.Uint32
 
 	mu        sync.Mutex
 	fetches   map[string]*placementFetch // By bucket.
@@ -84,15 +94,18 @@ type placement struct {
 	replication int
 	nodes       []placedNode
 	table       []uint32
+	// unroutable is true if routing is restricted to the configured endpoints, and one of them may not be a single node.
+	unroutable bool
 }
 
 type placedNode struct {
 	id       string
-	endpoint *endpoint
+	endpoint *endpoint // Nil if the client must not connect to the node.
 }
 
 func newRouting(c *Client) *routing {
 	r := &routing{client: c, fetches: make(map[string]*placementFetch), endpoints: make(map[string]*endpoint)}
+	r.listedOnly = !c.options.directRouting
 	for _, e := range c.endpoints.all {
 		r.endpoints[e.address] = e
 	}
@@ -105,12 +118,17 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 	bucket := key.bucketName()
 	loaded, ok := r.known.Load(bucket)
 	if !ok {
-		r.refresh(bucket)
+		if !r.listedOnly || r.misses.Add(1)%requestsPerLookup == 0 {
+			r.refresh(bucket)
+		}
 		return nil
 	}
 	known := loaded.(*placement)
 	if epoch := r.epoch.Load(); epoch != 0 && epoch != known.epoch {
 		r.refresh(bucket)
+	}
+	if r.listedOnly {
+		return r.listedReplica(known, key, last)
 	}
 	for _, index := range known.replicas(key.Bucket, key.Key) {
 		if e := known.nodes[index].endpoint; e != last && e.usable() {
@@ -118,6 +136,24 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 		}
 	}
 	return nil
+}
+
+// listedReplica picks among the configured endpoints that are reachable replicas of the key, in round-robin order so
+// that a hot key doesn't load a single node. It returns nil for a retry, which may go to any endpoint.
+func (r *routing) listedReplica(known *placement, key Key, last *endpoint) *endpoint {
+	if known.unroutable || last != nil {
+		return nil
+	}
+	usable := make([]*endpoint, 0, 8)
+	for _, index := range known.replicas(key.Bucket, key.Key) {
+		if e := known.nodes[index].endpoint; e != nil && e.usable() {
+			usable = append(usable, e)
+		}
+	}
+	if len(usable) == 0 || len(usable) == len(r.client.endpoints.all) {
+		return nil
+	}
+	return usable[r.client.endpoints.cursor.Add(1)%uint32(len(usable))]
 }
 
 // usable returns any reachable node except the endpoint of the previous attempt (last), or nil if there is none.
@@ -175,7 +211,7 @@ func (r *routing) waitForPlacement(ctx context.Context, bucket string) (*placeme
 func (r *routing) refresh(bucket string) *placementFetch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f := r.fetches[bucket]; f != nil && time.Since(f.at) < refreshInterval {
+	if f := r.fetches[bucket]; f != nil && time.Since(f.at) < r.pauseAfter(f) {
 		return f
 	}
 	f := &placementFetch{at: time.Now(), done: make(chan struct{})}
@@ -185,6 +221,18 @@ func (r *routing) refresh(bucket string) *placementFetch {
 		f.err = r.fetch(bucket)
 	}()
 	return f
+}
+
+// pauseAfter returns the minimum time from the start of a fetch to the start of the next one.
+func (r *routing) pauseAfter(f *placementFetch) time.Duration {
+	select {
+	case <-f.done:
+		if r.listedOnly && f.err != nil {
+			return failedLookupPause
+		}
+	default:
+	}
+	return refreshInterval
 }
 
 func (r *routing) fetch(bucket string) error {
@@ -202,8 +250,10 @@ func (r *routing) fetch(bucket string) error {
 	if err != nil {
 		return err
 	}
-	known.waitForChannels(r.client.ctx)
-	if before, ok := r.known.Swap(bucket, known); ok {
+	if !r.listedOnly {
+		known.waitForChannels(r.client.ctx)
+	}
+	if before, ok := r.known.Swap(bucket, known); ok && !r.listedOnly {
 		r.closeDeparted(before.(*placement))
 	}
 	r.observe(known.epoch)
@@ -271,16 +321,27 @@ func (r *routing) placementOf(response *kindredv1.GetPlacementResponse) (*placem
 	}
 	for _, node := range response.GetNodes() {
 		e, ok := r.endpoints[node.GetAddress()]
-		if !ok {
+		if !ok && !r.listedOnly {
 			var err error
-			if e, err = dial(node.GetAddress(), r.client.options.dialOptions()); err != nil {
+			if e, err = dial(node.GetAddress(), &r.client.options); err != nil {
 				return nil, err
 			}
 			r.endpoints[node.GetAddress()] = e
 		}
 		p.nodes = append(p.nodes, placedNode{id: node.GetId(), endpoint: e})
 	}
+	p.unroutable = r.listedOnly && !p.identifies(r.client.endpoints.all)
 	return p, nil
+}
+
+// identifies reports whether each endpoint is the advertised address of exactly one node. Any other address may belong
+// to a load balancer, which routing would starve of requests.
+func (p *placement) identifies(endpoints []*endpoint) bool {
+	nodes := make(map[*endpoint]int)
+	for _, node := range p.nodes {
+		nodes[node.endpoint]++
+	}
+	return !slices.ContainsFunc(endpoints, func(e *endpoint) bool { return nodes[e] != 1 })
 }
 
 // checkPlacement validates a placement so that lookups can't go out of range.

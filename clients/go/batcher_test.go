@@ -1,0 +1,275 @@
+package kindred
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
+)
+
+// A batchingNode records the operations on its streams. The key selects the response: "hang" gets none, "reject" fails,
+// "large" returns a large value, "break" and "drain" end the stream, and any other key is returned as the context.
+type batchingNode struct {
+	*fakeNode
+	streamsOpen, streamBytesMax atomic.Int64
+}
+
+func startBatchingNode(t *testing.T) *batchingNode {
+	n := new(batchingNode)
+	n.fakeNode = startNode(t, func(f *fakeNode) { f.onPipeline = n.serve })
+	return n
+}
+
+func (n *batchingNode) serve(stream pipelineStream) error {
+	n.streamsOpen.Add(1)
+	defer n.streamsOpen.Add(-1)
+	hung := false
+	for bytes := int64(0); ; {
+		request, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			if hung {
+				<-stream.Context().Done()
+			}
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if bytes += int64(proto.Size(request)); bytes > n.streamBytesMax.Load() {
+			n.streamBytesMax.Store(bytes)
+		}
+		response := new(kindredv1.PipelineResponse)
+		for _, op := range request.GetOperations() {
+			n.record(op)
+			key := string(op.GetGet().GetKey().GetKey()) + string(op.GetPut().GetKey().GetKey())
+			result := &kindredv1.OperationResult{Id: op.GetId()}
+			switch {
+			case key == "hang":
+				hung = true
+				continue
+			case key == "break":
+				return status.Error(codes.ResourceExhausted, "about another call")
+			case key == "drain":
+				return failing(codes.Unavailable, notApplied(ReasonNodeDraining))
+			case key == "reject":
+				result.Status = &kindredv1.ItemStatus{Code: int32(codes.AlreadyExists), Detail: notApplied(ReasonKeyExists)}
+			case key == "expired":
+				result.Status = &kindredv1.ItemStatus{Code: int32(codes.Unauthenticated), Detail: notApplied(ReasonUnspecified)}
+			case key == "large":
+				result.Result = &kindredv1.OperationResult_Get{Get: found(key, strings.Repeat("x", batchedResponseBytesMax))}
+			case op.GetGet() != nil:
+				result.Result = &kindredv1.OperationResult_Get{Get: absent(key)}
+			default:
+				result.Result = &kindredv1.OperationResult_Put{Put: &kindredv1.PutResponse{Context: []byte(key)}}
+			}
+			response.Results = append(response.Results, result)
+		}
+		if err := stream.Send(response); err != nil {
+			return err
+		}
+	}
+}
+
+func (n *batchingNode) batched() []*kindredv1.Operation {
+	return requests[*kindredv1.Operation](n.fakeNode)
+}
+
+// busyClient returns a client that behaves as if other calls were in flight, so it batches every call that it can.
+func busyClient(t *testing.T, n *fakeNode, opts ...Option) (*Client, *batcher) {
+	c := dialNodes(t, []*fakeNode{n}, opts...)
+	b := c.endpoints.all[0].batcher
+	b.inFlight.Add(batchingCallsMin)
+	b.probe()
+	return c, b
+}
+
+func mustPut(ctx context.Context, t *testing.T, c *Client, key string, size int, opts ...PutOption) {
+	t.Helper()
+	if _, err := c.Put(ctx, "b", key, Value{Data: make([]byte, size)}, opts...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestBatchingLeavesLoneCallsUnary(t *testing.T) {
+	n := startBatchingNode(t)
+	c := dialNodes(t, []*fakeNode{n.fakeNode})
+	c.endpoints.all[0].batcher.probe()
+	for range 20 {
+		mustPut(t.Context(), t, c, "k", 1)
+	}
+	if got := len(requests[*kindredv1.PutRequest](n.fakeNode)); got != 20 {
+		t.Errorf("%d of 20 puts were unary", got)
+	}
+}
+
+func TestBatchingGivesConcurrentCallsTheirOwnResults(t *testing.T) {
+	n := startBatchingNode(t)
+	n.onGet = func(_ context.Context, r *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
+		return absent(string(r.GetKey().GetKey())), nil
+	}
+	c := dialNodes(t, []*fakeNode{n.fakeNode})
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	var callers sync.WaitGroup
+	for caller := range 32 {
+		callers.Go(func() {
+			for i := 0; len(n.batched()) < 500; i++ {
+				key := fmt.Sprint(caller, "/", i)
+				if result, err := c.Get(ctx, "b", key); err != nil || string(result.CausalContext().token) != key {
+					t.Errorf("get %s returned %v, %v", key, result, err)
+					return
+				}
+			}
+		})
+	}
+	callers.Wait()
+	waitUntil(t, "the idle streams end", func() bool { return n.streamsOpen.Load() == 0 })
+}
+
+func TestBatchingKeepsDeadlinesCancellationAndErrorsPerCall(t *testing.T) {
+	n := startBatchingNode(t)
+	c, _ := busyClient(t, n.fakeNode)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout/2)
+	defer cancel()
+	hung := make(chan error)
+	go func() {
+		_, err := c.Put(ctx, "b", "hang", Value{})
+		hung <- err
+	}()
+	waitUntil(t, "the slow put arrives", func() bool { return len(n.batched()) == 1 })
+	if timeout := n.batched()[0].GetTimeout().AsDuration(); timeout <= 0 || timeout > testTimeout/2 {
+		t.Errorf("the operation's timeout is %v", timeout)
+	}
+	_, err := c.Put(t.Context(), "b", "reject", Value{})
+	if e, ok := errors.AsType[*Error](err); !ok || e.Reason != ReasonKeyExists || e.Outcome != OutcomeNotApplied || e.Attempts != 1 {
+		t.Errorf("the rejected put returned %v", err)
+	}
+	cancel()
+	if err := <-hung; !errors.Is(err, context.Canceled) || !errors.Is(err, ErrOutcomeUnknown) {
+		t.Errorf("the canceled put returned %v", err)
+	}
+	mustPut(t.Context(), t, c, "k", 1)
+	if got := len(n.batched()); got != 3 {
+		t.Errorf("%d of 3 puts were batched", got)
+	}
+}
+
+func TestBatchingFallsBackToUnaryCalls(t *testing.T) {
+	for key, mayBeApplied := range map[string]bool{"break": true, "drain": false, "expired": false} {
+		t.Run(key, func(t *testing.T) {
+			n := startBatchingNode(t)
+			// A call that wasn't executed must not use up an attempt.
+			attempts := map[bool]int{true: 2, false: 1}[mayBeApplied]
+			c, b := busyClient(t, n.fakeNode, WithBatching(true), WithAttempts(attempts))
+			mustPut(t.Context(), t, c, key, 1)
+			first := n.batched()[0].GetPut().GetOptions()
+			second := requests[*kindredv1.PutRequest](n.fakeNode)[0].GetOptions()
+			if string(first.GetRequestId()) != string(second.GetRequestId()) || second.GetRetry() != mayBeApplied {
+				t.Errorf("the batched put had options %v, and the unary put had %v", first, second)
+			}
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			if b.verified != (key == "expired") || b.pending != 0 {
+				t.Errorf("verified = %v, pending = %d", b.verified, b.pending)
+			}
+		})
+	}
+}
+
+func TestBatchingRequiresAnEndpointThatServesStreams(t *testing.T) {
+	c, _ := busyClient(t, startNode(t, func(*fakeNode) {}), WithBatching(true), WithAttempts(1))
+	mustPut(t.Context(), t, c, "k", 1)
+}
+
+func TestBatchingSendsSomeCallsAlone(t *testing.T) {
+	n := startBatchingNode(t)
+	c, _ := busyClient(t, n.fakeNode)
+	mustPut(metadata.AppendToOutgoingContext(t.Context(), "traceparent", "1"), t, c, "metadata", 1)
+	mustPut(t.Context(), t, c, "large value", batchedRequestBytesMax)
+	mustPut(t.Context(), t, c, "undecodable time", 1, WithExpireTime(time.Unix(1<<60, 0)))
+	if _, err := c.CompareAndDelete(t.Context(), "b", "undecodable revision", IfRevision(math.MaxUint64)); err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []string{"large", "after a large response"} {
+		if _, err := c.Get(t.Context(), "b", key); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := n.batched(); len(got) != 1 || got[0].GetGet() == nil {
+		t.Errorf("only the first get should be batched, but got %v", got)
+	}
+}
+
+func TestBatchingDoesNotQueueCallsBehindSlowOnes(t *testing.T) {
+	n := startBatchingNode(t)
+	c, _ := busyClient(t, n.fakeNode)
+	var slow sync.WaitGroup
+	for range batchedCallsMax {
+		slow.Go(func() {
+			if _, err := c.Get(t.Context(), "b", "hang"); !errors.Is(err, ErrClosed) {
+				t.Errorf("a get on a closed client returned %v", err)
+			}
+		})
+	}
+	waitUntil(t, "the slow gets arrive", func() bool { return len(n.batched()) == batchedCallsMax })
+	mustPut(t.Context(), t, c, "k", 1)
+	if len(requests[*kindredv1.PutRequest](n.fakeNode)) != 1 {
+		t.Error("the put was not unary")
+	}
+	c.Close()
+	slow.Wait()
+}
+
+func TestBatchingStaysBelowTheBodyLimitOfNginx(t *testing.T) {
+	n := startBatchingNode(t)
+	c, _ := busyClient(t, n.fakeNode)
+	const puts = 400
+	for range puts {
+		mustPut(t.Context(), t, c, "k", 4000)
+	}
+	if got, bytes := len(n.batched()), n.streamBytesMax.Load(); got != puts || bytes > 600_000 {
+		t.Errorf("%d of %d puts were batched, and the largest stream had %d bytes", got, puts, bytes)
+	}
+}
+
+func TestBatchingNeverSendsACallWithAnotherToken(t *testing.T) {
+	n := startBatchingNode(t)
+	_, b := busyClient(t, n.fakeNode)
+	b.stream = &batchStream{batcher: b, token: "old"}
+	if b.submit(t.Context(), new(kindredv1.Operation)) != nil {
+		t.Error("the call was added to a stream with another token")
+	}
+}
+
+func TestBatchingDefaults(t *testing.T) {
+	custom := WithDialOptions(grpc.WithUserAgent("custom"))
+	for name, c := range map[string]struct {
+		opts []Option
+		want bool
+	}{
+		"default":      {nil, true},
+		"turned off":   {[]Option{WithBatching(false)}, false},
+		"dial options": {[]Option{custom}, false},
+		"no retries":   {[]Option{WithAttempts(1)}, false},
+		"forced on":    {[]Option{WithBatching(true), custom}, true},
+	} {
+		client := dialNodes(t, []*fakeNode{startNode(t, func(*fakeNode) {})}, c.opts...)
+		if got := client.endpoints.all[0].batcher != nil; got != c.want {
+			t.Errorf("%s: batching = %v", name, got)
+		}
+	}
+}
