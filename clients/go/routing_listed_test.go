@@ -19,7 +19,7 @@ func TestDefaultRoutingUsesOnlyListedNodes(t *testing.T) {
 	}{
 		"every endpoint is a node":  {advertised: []int{0, 1, 2, 3}, want: []int{6, 6, 0, 0}},
 		"an endpoint is not a node": {advertised: []int{0, 1, 3, 3}, want: []int{4, 4, 4, 0}},
-		"nodes share an address":    {advertised: []int{0, 1, 2, 2}, want: []int{4, 4, 4, 0}},
+		"nodes share an address":    {advertised: []int{0, 1, 2, 3, 2}, want: []int{4, 4, 4, 0}},
 		"turned off":                {opts: []Option{WithoutDirectRouting()}, want: []int{4, 4, 4, 0}},
 		"dial options":              {opts: []Option{WithDialOptions(grpc.WithUserAgent("custom"))}, want: []int{4, 4, 4, 0}},
 	} {
