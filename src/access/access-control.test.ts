@@ -125,6 +125,8 @@ test('report mode allows requests that it reports', () => {
     undefined,
   ]);
   expect(world.refused).toMatchObject([{ identity: '', permission: 'write:*', isEnforced: false }]);
+  expect(stranger.allows('write', { kind: 'cluster' })).toBe(true);
+  expect(stranger.holds('write', { kind: 'cluster' })).toBe(false);
 });
 
 test.each(['127.0.0.1', '127.8.0.1', '::1', '::ffff:127.0.0.1'])(

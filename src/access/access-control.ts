@@ -111,8 +111,12 @@ class PresentedCaller implements CallerRights {
   }
 
   allows(verb: Verb | 'any', target: Target): boolean {
+    return this.#enforcedTable()?.mode !== 'enforce' || this.holds(verb, target);
+  }
+
+  holds(verb: Verb | 'any', target: Target): boolean {
     const table = this.#enforcedTable();
-    if (table?.mode !== 'enforce') return true;
+    if (table === undefined) return true;
     const known = this.#identify(table);
     return known.kind === 'known' && known.rights.allow(verb, target);
   }

@@ -22,6 +22,7 @@ const rights: CallerRights = {
     return undefined;
   },
   allows: (verb) => verb !== 'read' || mayRead,
+  holds: () => true,
   begin: () => undefined,
   isCounted: false,
   moved: () => {},

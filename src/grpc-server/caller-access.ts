@@ -51,7 +51,7 @@ export function rejectionOf<Request>(
 ): Failure | undefined {
   if (rights === undefined || typeof permission === 'string') return undefined;
   const other = permission.or?.(request);
-  if (other !== undefined && rights.allows(other.verb, other.target)) return undefined;
+  if (other !== undefined && rights.holds(other.verb, other.target)) return undefined;
   const { verb, also } = permission;
   const target = permission.on(request);
   const rejection = rights.refusal(verb, target, reported);

@@ -23,6 +23,7 @@ const rights: CallerRights = {
   objection: () => undefined,
   refusal: (verb) => (verb === 'read' && !mayRead ? denied : undefined),
   allows: (verb) => verb !== 'read' || mayRead,
+  holds: () => true,
   begin: () => undefined,
   isCounted: false,
   moved: () => {},

@@ -24,6 +24,8 @@ export interface CallerRights {
   refusal(verb: Verb | 'any', target: Target, reported?: Set<string>): Failure | undefined;
   /** Like `refusal`, but doesn't report violations. */
   allows(verb: Verb | 'any', target: Target): boolean;
+  /** Like `allows`, but also returns false in `report` mode if the caller lacks the permission. */
+  holds(verb: Verb | 'any', target: Target): boolean;
   /** Starts an operation in the bucket, or returns a failure if a quota is exhausted. */
   begin(bucket: string): Failure | undefined;
   /** True if this caller's bytes must be counted for quota enforcement. */
