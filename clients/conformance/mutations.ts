@@ -208,17 +208,23 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'placement-frozen',
-    bug: 'the placement table never changes after the first request',
+    bug: 'the placement table never changes after the node starts',
     repeats: 'caches that are never invalidated',
     batch: 1,
     caughtBy: 'changing owners: keys stay readable',
     symptom: /placement: answer\.ok\.homes/,
     patches: [
+      // Every node must be stale, because the client may fetch the table from a node that it hasn't asked before.
+      {
+        file: 'src/api/admin/topology-service.ts',
+        was: 'const { buckets, hash64, placementFor, viewOf } = dependencies;',
+        becomes:
+          'const { buckets, hash64, placementFor, viewOf } = dependencies;\n  const first = new Map([...buckets.values()].map(({ replication }) => [replication, placementFor(stableOwnerClass(replication))]));',
+      },
       {
         file: 'src/api/admin/topology-service.ts',
         was: '        const placement = placementFor(stableOwnerClass(replication));\n        return {',
-        becomes:
-          '        const first = (placementFor as any).first ??= new Map();\n        const placement = first.get(replication) ?? placementFor(stableOwnerClass(replication));\n        first.set(replication, placement);\n        return {',
+        becomes: '        const placement = first.get(replication);\n        return {',
       },
     ],
   },
