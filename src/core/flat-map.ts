@@ -126,7 +126,7 @@ export class FlatMap {
     return this.#overflow.get(this.#options.nameOf(sought.bytes.subarray(0, sought.length))) ?? noEntry;
   }
 
-  /** Adds an entry for a key that has none. The entry's numbers are undefined until the caller sets them. */
+  /** Adds an entry for a key that isn't in the map. The caller must set its numbers, which may contain stale values. */
   add(key: Uint8Array, suffix: Uint8Array | undefined, value: Uint8Array | undefined): number {
     seek(key, suffix);
     const valueOffset = this.#keyOffset + aligned(sought.length);
