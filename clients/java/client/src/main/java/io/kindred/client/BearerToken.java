@@ -7,6 +7,7 @@ import io.grpc.ClientInterceptor;
 import io.grpc.ForwardingClientCall.SimpleForwardingClientCall;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
+import java.util.Optional;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
@@ -15,6 +16,10 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
 
   /** A call option that records which token was sent at the start of a long-lived call. */
   static final CallOptions.Key<Sent> SENT = CallOptions.Key.create("kindred-sent-token");
+
+  /** A call option with a token that the caller's thread has already fetched. */
+  static final CallOptions.Key<Optional<String>> CHOSEN =
+      CallOptions.Key.createWithDefault("kindred-chosen-token", Optional.empty());
 
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
@@ -25,7 +30,7 @@ record BearerToken(Supplier<String> token) implements ClientInterceptor {
     return new SimpleForwardingClientCall<>(next.newCall(method, options)) {
       @Override
       public void start(Listener<R> listener, Metadata headers) {
-        String text = token.get();
+        String text = options.getOption(CHOSEN).orElseGet(token);
         Sent sent = options.getOption(SENT);
         if (sent != null) {
           sent.renewed = () -> !text.equals(token.get());

@@ -1,14 +1,17 @@
 package io.kindred.client;
 
+import io.grpc.ConnectivityState;
 import io.grpc.Context;
 import io.kindred.v1.GetPlacementRequest;
 import io.kindred.v1.GetPlacementResponse;
 import io.kindred.v1.TopologyServiceGrpc;
+import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Collectors;
 
 /**
@@ -20,15 +23,75 @@ final class DirectRouting {
 
   private static final long REFRESH_NANOS = 1_000_000_000L;
 
+  /** Among listed endpoints, routing only starts under load, so a short program does no lookup. */
+  static final int REQUESTS_PER_LOOKUP = 256;
+
+  private static final long FAILED_LOOKUP_NANOS = 60_000_000_000L;
+
+  /** The nodes that requests can be routed to. */
+  enum Mode {
+    OFF,
+    /** Only the endpoints that the program listed. */
+    LISTED,
+    ALL_NODES
+  }
+
   private final Engine engine;
+  private final Mode mode;
+  private final AtomicInteger misses = new AtomicInteger();
+  private final AtomicInteger cursor = new AtomicInteger();
   private final Map<String, Table> tables = new ConcurrentHashMap<>();
 
-  DirectRouting(Engine engine) {
+  DirectRouting(Engine engine, Mode mode) {
     this.engine = engine;
+    this.mode = mode == Mode.LISTED && engine.pool().seeds().size() < 2 ? Mode.OFF : mode;
+  }
+
+  /** Returns the endpoint for a first attempt, or empty if any endpoint will do. */
+  Optional<Endpoint> replica(Key key) {
+    return switch (mode) {
+      case OFF -> Optional.empty();
+      case LISTED -> listedReplica(key);
+      case ALL_NODES -> firstReplica(key);
+    };
+  }
+
+  /** Picks a connected replica in round-robin order, so that a hot key doesn't load one node. */
+  private Optional<Endpoint> listedReplica(Key key) {
+    String bucket = key.place().bucket();
+    Table table = tables.get(bucket);
+    Placement placement = table == null ? null : table.placement;
+    if (placement == null) {
+      if (misses.incrementAndGet() % REQUESTS_PER_LOOKUP == 0) {
+        table(bucket).refresh();
+      }
+      return Optional.empty();
+    }
+    if (!table.identifiesSeeds || placement.isEveryNodeAReplica()) {
+      return Optional.empty();
+    }
+    List<String> replicas = placement.replicaAddresses(key);
+    List<Endpoint> usable =
+        engine.pool().seeds().stream()
+            .filter(seed -> replicas.contains(seed.address()))
+            .filter(seed -> seed.connect() == ConnectivityState.READY)
+            .toList();
+    return usable.isEmpty()
+        ? Optional.empty()
+        : Optional.of(usable.get(Math.floorMod(cursor.getAndIncrement(), usable.size())));
+  }
+
+  /**
+   * Returns true if each listed endpoint is the advertised address of exactly one node. Any other
+   * address may belong to a load balancer, which routing would starve of requests.
+   */
+  private boolean identifiesSeeds(Placement placement) {
+    return engine.pool().seeds().stream()
+        .allMatch(seed -> placement.nodeAddresses().filter(seed.address()::equals).count() == 1);
   }
 
   /** Returns the key's first replica whose channel is connected or has just started connecting. */
-  Optional<Endpoint> replica(Key key) {
+  private Optional<Endpoint> firstReplica(Key key) {
     Placement placement = table(key.place().bucket()).placement;
     if (placement == null) {
       return Optional.empty();
@@ -40,12 +103,15 @@ final class DirectRouting {
   }
 
   /** Refreshes the table if a response reports a different map version. */
-  void observe(String bucket, long topologyEpoch) {
-    Table table = table(bucket);
+  void observe(Key key, long topologyEpoch) {
+    Table table = mode == Mode.OFF ? null : tables.get(key.place().bucket());
+    if (table == null) {
+      return;
+    }
     Placement placement = table.placement;
     boolean differs = placement == null || placement.topologyEpoch() != topologyEpoch;
-    if (topologyEpoch != 0 && differs && table.mayRefresh()) {
-      table.fetch();
+    if (topologyEpoch != 0 && differs) {
+      table.refresh();
     }
   }
 
@@ -85,6 +151,7 @@ final class DirectRouting {
   private final class Table {
     private final String bucket;
     private volatile Placement placement;
+    private volatile boolean identifiesSeeds;
     private CompletableFuture<Placement> fetching = new CompletableFuture<>();
     private boolean started;
     private long fetchedNanos;
@@ -93,8 +160,12 @@ final class DirectRouting {
       this.bucket = bucket;
     }
 
-    synchronized boolean mayRefresh() {
-      return System.nanoTime() - fetchedNanos >= REFRESH_NANOS;
+    /** Fetches the table unless the previous fetch started too recently. */
+    synchronized void refresh() {
+      boolean backsOff = mode == Mode.LISTED && fetching.isCompletedExceptionally();
+      if (System.nanoTime() - fetchedNanos >= (backsOff ? FAILED_LOOKUP_NANOS : REFRESH_NANOS)) {
+        fetch();
+      }
     }
 
     /**
@@ -125,6 +196,7 @@ final class DirectRouting {
 
     private void fetched(CompletableFuture<Placement> future, Placement table, Throwable error) {
       if (error == null) {
+        identifiesSeeds = identifiesSeeds(table);
         placement = table;
         forgetNodesThatLeft();
         future.complete(table);

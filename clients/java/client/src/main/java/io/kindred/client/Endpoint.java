@@ -28,6 +28,8 @@ final class Endpoint {
   /** When the current connection attempt started. */
   private volatile long connectingNanos = System.nanoTime();
 
+  private Batcher batcher;
+
   Endpoint(
       String address,
       ManagedChannel channel,
@@ -47,6 +49,14 @@ final class Endpoint {
   /** Returns the channel for unary calls and batches. */
   ManagedChannel channel() {
     return channel;
+  }
+
+  /** Returns the batcher for this endpoint's calls, which the first call creates. */
+  synchronized Batcher batcher(Batcher.Settings settings) {
+    if (batcher == null) {
+      batcher = new Batcher(channel, timer, settings);
+    }
+    return batcher;
   }
 
   StreamConnections streams() {

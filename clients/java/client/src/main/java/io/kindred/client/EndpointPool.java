@@ -113,6 +113,11 @@ final class EndpointPool {
         .orElse(next);
   }
 
+  /** Returns the endpoints that the program listed. */
+  List<Endpoint> seeds() {
+    return seeds;
+  }
+
   List<Endpoint> all() {
     return List.copyOf(byAddress.values());
   }

@@ -26,7 +26,8 @@ final class Engine {
   private final Optional<ExecutorService> ownedExecutor;
   private final ScheduledExecutorService timer;
   private final DirectRouting routing;
-  private final boolean routesDirectly;
+  private final Optional<Batcher.Settings> batching;
+  private final Executor results = new BurstExecutor(this::execute);
   private final DefaultLevels levels = new DefaultLevels();
 
   Engine(
@@ -36,16 +37,17 @@ final class Engine {
       Executor executor,
       Optional<ExecutorService> ownedExecutor,
       ScheduledExecutorService timer,
-      boolean routesDirectly) {
+      DirectRouting.Mode routingMode,
+      Optional<Batcher.Settings> batching) {
     this.pool = pool;
     this.policy = policy;
     this.timeout = timeout;
     this.executor = executor;
     this.ownedExecutor = ownedExecutor;
     this.timer = timer;
-    this.routesDirectly = routesDirectly;
-    this.routing = new DirectRouting(this);
-    if (routesDirectly) {
+    this.batching = batching;
+    this.routing = new DirectRouting(this, routingMode);
+    if (routingMode == DirectRouting.Mode.ALL_NODES) {
       // Prefetch the default bucket's table. Other tables are fetched on first use.
       routing.placement(Key.DEFAULT_BUCKET);
     }
@@ -65,6 +67,16 @@ final class Engine {
 
   Executor executor() {
     return executor;
+  }
+
+  /** Returns the batching settings, or empty if batching is off. */
+  Optional<Batcher.Settings> batching() {
+    return batching;
+  }
+
+  /** Returns the executor that completes batched calls. */
+  Executor results() {
+    return results;
   }
 
   Attempts newRead() {
@@ -191,7 +203,7 @@ final class Engine {
    * @param last the previous attempt's endpoint, or null for the first attempt
    */
   Endpoint choose(Optional<Key> key, Endpoint last) {
-    if (routesDirectly && key.isPresent() && last == null) {
+    if (key.isPresent() && last == null) {
       Optional<Endpoint> replica = routing.replica(key.get());
       if (replica.isPresent()) {
         return replica.get();
@@ -202,9 +214,7 @@ final class Engine {
 
   /** Records the map version that a response reported. */
   void observe(Key key, long topologyEpoch) {
-    if (routesDirectly) {
-      routing.observe(key.place().bucket(), topologyEpoch);
-    }
+    routing.observe(key, topologyEpoch);
   }
 
   /**

@@ -21,6 +21,7 @@ import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
+import java.util.function.LongSupplier;
 import java.util.function.Supplier;
 
 /** Configures and creates a client. Only the endpoints are required. */
@@ -38,17 +39,20 @@ public final class KindredClientBuilder {
   private Optional<Supplier<String>> token = Optional.empty();
   private ReadOptions defaultRead = ReadOptions.DEFAULT;
   private WriteOptions defaultWrite = WriteOptions.DEFAULT;
-  private boolean directRouting;
+  private Optional<Boolean> directRouting = Optional.empty();
+  private Optional<Boolean> batching = Optional.empty();
   private Optional<Executor> executor = Optional.empty();
   private Optional<Function<String, ManagedChannelBuilder<?>>> channels = Optional.empty();
   private Optional<Environment> environment = Optional.empty();
+  private LongSupplier batchingClock = System::nanoTime;
   private boolean requiresTls;
   private boolean allowPlaintextToken;
 
   KindredClientBuilder() {}
 
   /**
-   * Adds cluster nodes. Any node can serve any request, and the client uses them round-robin.
+   * Adds cluster nodes. Any node can serve any request, and the client spreads its requests over
+   * them.
    *
    * @param addresses the addresses, as {@code host:port}
    * @return this builder
@@ -240,14 +244,39 @@ public final class KindredClientBuilder {
   }
 
   /**
-   * Sends each request directly to a replica of its key, which saves a hop. Default: false. When
-   * enabled, the client connects to every node at its advertised address.
+   * Sends each request directly to a replica of its key, which saves a hop. When enabled, the
+   * client connects to every node at its advertised address.
    *
-   * @param enabled true to enable direct routing
+   * <p>By default, the client connects only to the listed endpoints. If each of them is the
+   * advertised address of a node, a busy client prefers those that are replicas of the key.
+   *
+   * @param enabled true to route among all nodes, or false to use the endpoints round-robin
    * @return this builder
    */
   public KindredClientBuilder directRouting(boolean enabled) {
-    directRouting = enabled;
+    directRouting = Optional.of(enabled);
+    return this;
+  }
+
+  /**
+   * Turns automatic batching on or off. With batching, concurrent gets, puts, deletes and data type
+   * updates share a stream to each node, which saves CPU time on both sides. No call waits for a
+   * batch to fill, and each call keeps its own deadline, cancellation, retries and error.
+   *
+   * <p>Batching is on by default, except in these cases:
+   *
+   * <ul>
+   *   <li>Retries are disabled, so a failed stream would fail its calls.
+   *   <li>The {@link #credentials} are neither plain TLS nor plaintext. Call credentials would
+   *       apply to the stream instead of each call.
+   *   <li>A global interceptor, such as OpenTelemetry's, adds headers or tracers to calls.
+   * </ul>
+   *
+   * @param enabled true to batch calls even in those cases, or false to send only unary RPCs
+   * @return this builder
+   */
+  public KindredClientBuilder batching(boolean enabled) {
+    batching = Optional.of(enabled);
     return this;
   }
 
@@ -266,6 +295,12 @@ public final class KindredClientBuilder {
   /** Lets tests override how channels are created. */
   KindredClientBuilder channels(Function<String, ManagedChannelBuilder<?>> factory) {
     channels = Optional.of(factory);
+    return this;
+  }
+
+  /** Lets tests control the time that batching decisions depend on. */
+  KindredClientBuilder batchingClock(LongSupplier nanos) {
+    batchingClock = nanos;
     return this;
   }
 
@@ -314,7 +349,20 @@ public final class KindredClientBuilder {
             callbacks);
     EndpointPool pool = new EndpointPool(url.endpoints(), connector, timer);
     RetryPolicy policy = new RetryPolicy(attempts, () -> ThreadLocalRandom.current().nextDouble());
-    Engine engine = new Engine(pool, policy, timeout, callbacks, owned, timer, directRouting);
+    // Other credentials may include call credentials, which expect to see exactly the program's
+    // calls.
+    boolean plain =
+        security instanceof InsecureChannelCredentials || security instanceof TlsChannelCredentials;
+    DirectRouting.Mode routing =
+        directRouting
+            .map(enabled -> enabled ? DirectRouting.Mode.ALL_NODES : DirectRouting.Mode.OFF)
+            .orElse(plain ? DirectRouting.Mode.LISTED : DirectRouting.Mode.OFF);
+    Optional<Batcher.Settings> batches =
+        batching.orElse(plain && attempts > 1)
+            ? Optional.of(
+                new Batcher.Settings(bearer, timeout, batching.isPresent(), batchingClock))
+            : Optional.empty();
+    Engine engine = new Engine(pool, policy, timeout, callbacks, owned, timer, routing, batches);
     return new KindredAsyncClient(engine, defaultRead, defaultWrite, resolvers);
   }
 

@@ -88,6 +88,10 @@ final class Placement {
     return topologyEpoch;
   }
 
+  boolean isEveryNodeAReplica() {
+    return replication >= nodes.size();
+  }
+
   Stream<String> nodeAddresses() {
     return nodes.stream().map(PlacementNode::getAddress);
   }

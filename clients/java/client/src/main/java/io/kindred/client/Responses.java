@@ -81,12 +81,13 @@ final class Responses {
         .build();
   }
 
-  private static StatusRuntimeException exception(ItemStatus status) {
+  /** Returns the exception that a unary call with this status would throw. */
+  static StatusRuntimeException exception(ItemStatus status) {
     return StatusProto.toStatusRuntimeException(
         com.google.rpc.Status.newBuilder()
-            .setCode(status.getCode())
+            .setCode(Status.fromCodeValue(status.getCode()).getCode().value())
             .setMessage(status.getMessage())
-            .addDetails(Any.pack(status.getDetail()))
+            .addAllDetails(status.hasDetail() ? List.of(Any.pack(status.getDetail())) : List.of())
             .build());
   }
 

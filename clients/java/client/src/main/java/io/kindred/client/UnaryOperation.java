@@ -1,27 +1,32 @@
 package io.kindred.client;
 
+import com.google.protobuf.Message;
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
 import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
+import io.kindred.v1.Operation;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 import java.util.function.UnaryOperator;
 
 /**
  * Runs a unary RPC across all of its attempts. Each attempt goes to the next endpoint with the
- * remaining timeout.
+ * remaining timeout. The first attempt may share a stream with other calls: see {@link Batcher}.
  *
  * @param <Q> the request type
  * @param <R> the response type
  * @param <T> the result type
  */
 final class UnaryOperation<Q, R, T> {
+
+  static final Status NO_MESSAGE = Status.INTERNAL.withDescription("the response has no message");
 
   private final Engine engine;
   private final MethodDescriptor<Q, R> method;
@@ -35,6 +40,7 @@ final class UnaryOperation<Q, R, T> {
   private Endpoint endpoint;
   private boolean pinned;
   private volatile ClientCall<Q, R> call;
+  private volatile BatchedCall batched;
 
   /**
    * Creates the operation without starting it.
@@ -82,6 +88,10 @@ final class UnaryOperation<Q, R, T> {
   }
 
   private void cancelCall() {
+    BatchedCall shared = batched;
+    if (shared != null) {
+      shared.abort(Status.CANCELLED);
+    }
     ClientCall<Q, R> running = call;
     if (running != null) {
       running.cancel("canceled by the caller", null);
@@ -89,38 +99,11 @@ final class UnaryOperation<Q, R, T> {
   }
 
   private void attempt() {
-    SentTracer tracer = new SentTracer();
-    try {
-      send(tracer);
-    } catch (RuntimeException e) {
-      String address = endpoint == null ? "" : endpoint.address();
-      result.completeExceptionally(
-          attempts.finallyFailed(AttemptFailure.ofThrown(e, tracer.sent(), address)));
-    }
+    Attempt attempt = new Attempt();
+    attempt.guarded(attempt::begin);
   }
 
-  private void send(SentTracer tracer) {
-    endpoint = pinned ? endpoint : engine.choose(key, endpoint);
-    attempts.begin();
-    CallOptions options =
-        CallOptions.DEFAULT
-            .withDeadlineAfter(attempts.remaining().toNanos(), TimeUnit.NANOSECONDS)
-            .withStreamTracerFactory(tracer.factory());
-    ClientCall<Q, R> next = endpoint.channel().newCall(method, options);
-    next.start(new ResponseListener(tracer), new Metadata());
-    call = next;
-    if (result.isDone()) {
-      // The caller canceled the operation between attempts, or before the call was stored.
-      cancelCall();
-      return;
-    }
-    next.request(2);
-    next.sendMessage(
-        attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request));
-    next.halfClose();
-  }
-
-  private void failed(Status status, Metadata trailers, boolean sent) {
+  private void attemptFailed(Status status, Metadata trailers, boolean sent) {
     if (context.isCancelled() && status.getCode() == Status.Code.CANCELLED) {
       result.completeExceptionally(attempts.cancelled(sent, endpoint.address()));
       return;
@@ -146,13 +129,97 @@ final class UnaryOperation<Q, R, T> {
     attempt();
   }
 
-  /** Listens for the response to one attempt. */
-  private final class ResponseListener extends ClientCall.Listener<R> {
-    private final SentTracer tracer;
+  /** Sends one attempt, on a shared stream or as a unary RPC, and listens for its response. */
+  private final class Attempt extends ClientCall.Listener<R> implements BatchedCall.Owner {
+    private final SentTracer tracer = new SentTracer();
+
+    /** The batcher that counts this attempt as in flight, or null. */
+    private final AtomicReference<Batcher> counted = new AtomicReference<>();
+
+    private Optional<String> token = Optional.empty();
+
+    /** The endpoint's batcher if enough calls are in flight to batch them, or null. */
+    private Batcher busy;
+
+    private Q outgoing;
     private R message;
 
-    ResponseListener(SentTracer tracer) {
-      this.tracer = tracer;
+    void guarded(Runnable step) {
+      try {
+        step.run();
+      } catch (RuntimeException e) {
+        leave();
+        String address = endpoint == null ? "" : endpoint.address();
+        result.completeExceptionally(
+            attempts.finallyFailed(AttemptFailure.ofThrown(e, tracer.sent(), address)));
+      }
+    }
+
+    void begin() {
+      // Retries are never batched, so a problem with streams costs a call at most one attempt.
+      boolean first = endpoint == null;
+      endpoint = pinned ? endpoint : engine.choose(key, endpoint);
+      attempts.begin();
+      outgoing = attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request);
+      if (first && engine.batching().isPresent() && BatchedCall.supports(method)) {
+        Batcher batcher = endpoint.batcher(engine.batching().get());
+        counted.set(batcher);
+        busy = batcher.enter() ? batcher : null;
+      }
+      if (busy == null || !batch()) {
+        sendUnary();
+      }
+    }
+
+    /** Queues the attempt on a shared stream, or returns false. */
+    private boolean batch() {
+      Optional<Operation> operation = BatchedCall.operation(outgoing);
+      if (operation.isEmpty()) {
+        return false;
+      }
+      // Fetch the token here, because it may depend on the caller's thread or context.
+      token = busy.settings().token().map(source -> String.valueOf(source.get()));
+      BatchedCall shared =
+          new BatchedCall(engine, operation.get(), context, attempts.remaining(), this);
+      if (!busy.submit(method, shared, token)) {
+        return false;
+      }
+      batched = shared;
+      shared.watch();
+      return true;
+    }
+
+    @Override
+    public void sendAlone() {
+      guarded(this::sendUnary);
+    }
+
+    private void sendUnary() {
+      CallOptions options =
+          CallOptions.DEFAULT
+              .withDeadlineAfter(attempts.remaining().toNanos(), TimeUnit.NANOSECONDS)
+              .withStreamTracerFactory(tracer.factory());
+      if (token.isPresent()) {
+        options = options.withOption(BearerToken.CHOSEN, token);
+      }
+      ClientCall<Q, R> next = endpoint.channel().newCall(method, options);
+      next.start(this, new Metadata());
+      call = next;
+      if (result.isDone()) {
+        // The caller canceled the operation between attempts, or before the call was stored.
+        cancelCall();
+        return;
+      }
+      next.request(2);
+      next.sendMessage(outgoing);
+      next.halfClose();
+    }
+
+    private void leave() {
+      Batcher batcher = counted.getAndSet(null);
+      if (batcher != null) {
+        batcher.leave();
+      }
     }
 
     @Override
@@ -165,16 +232,28 @@ final class UnaryOperation<Q, R, T> {
       if (!status.isOk()) {
         failed(status, trailers, tracer.sent());
       } else if (message == null) {
-        failed(Status.INTERNAL.withDescription("the response has no message"), trailers, true);
+        failed(NO_MESSAGE, trailers, true);
       } else {
         succeeded(message);
       }
     }
 
-    private void succeeded(R response) {
+    @Override
+    public void failed(Status status, Metadata trailers, boolean sent) {
+      leave();
+      attemptFailed(status, trailers, sent);
+    }
+
+    @Override
+    @SuppressWarnings("unchecked") // A batched call returns the response type of its method.
+    public void succeeded(Object response) {
+      leave();
+      if (busy != null) {
+        busy.observe(method, ((Message) response).getSerializedSize());
+      }
       T decoded;
       try {
-        decoded = decode.apply(response);
+        decoded = decode.apply((R) response);
       } catch (RuntimeException e) {
         result.completeExceptionally(
             attempts.finallyFailed(AttemptFailure.ofDecodeError(e, endpoint.address())));

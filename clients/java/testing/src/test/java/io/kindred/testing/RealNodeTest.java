@@ -16,6 +16,7 @@ import io.kindred.client.GetResult;
 import io.kindred.client.Handoff;
 import io.kindred.client.Key;
 import io.kindred.client.KeyRange;
+import io.kindred.client.KindredAsyncClient;
 import io.kindred.client.KindredClient;
 import io.kindred.client.KindredClientBuilder;
 import io.kindred.client.KindredException;
@@ -41,6 +42,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -257,6 +260,44 @@ class RealNodeTest {
     assertThrows(
         IllegalArgumentException.class,
         () -> server.createSiblings("latest", "a", Value.of("1"), Value.of("2")));
+  }
+
+  @Test
+  void batchesConcurrentCalls() {
+    AtomicBoolean batched = new AtomicBoolean();
+    try (KindredAsyncClient async = builder().buildAsync()) {
+      for (int round = 0; !batched.get(); round++) {
+        assertFalse(Thread.interrupted(), "no call was batched");
+        String prefix = "batched/" + round + "/";
+        IntStream.range(0, 64)
+            .mapToObj(i -> useKey(async, prefix + i, batched))
+            .toList()
+            .forEach(CompletableFuture::join);
+      }
+    }
+  }
+
+  private static CompletableFuture<?> useKey(
+      KindredAsyncClient async, String name, AtomicBoolean batched) {
+    Key key = Key.of("default", name);
+    return async
+        .put(key, Value.of(name))
+        .thenCompose(written -> async.get(key))
+        .thenCompose(
+            read -> {
+              assertEquals(name, ((GetResult.Found) read).value().text());
+              // The public API doesn't show how a call was sent, but the callback's stack does.
+              if (StackWalker.getInstance()
+                  .walk(
+                      frames ->
+                          frames.anyMatch(
+                              frame -> frame.getClassName().endsWith(".BatchedCall")))) {
+                batched.set(true);
+              }
+              return async.delete(key, read.context());
+            })
+        .thenCompose(deleted -> async.get(key))
+        .thenAccept(read -> assertTrue(read instanceof GetResult.Absent));
   }
 
   @Test

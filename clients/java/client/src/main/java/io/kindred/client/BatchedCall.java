@@ -1,0 +1,221 @@
+package io.kindred.client;
+
+import io.grpc.Context;
+import io.grpc.Contexts;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
+import io.kindred.v1.DeleteRequest;
+import io.kindred.v1.GetRequest;
+import io.kindred.v1.KeyValueServiceGrpc;
+import io.kindred.v1.Operation;
+import io.kindred.v1.OperationResult;
+import io.kindred.v1.PutRequest;
+import io.kindred.v1.UpdateRequest;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.Set;
+import java.util.concurrent.Future;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
+
+/**
+ * One attempt on a {@link BatchStream}. Like a unary gRPC call, it ends when its deadline passes or
+ * its context is canceled, and reports to its owner on the client's executor, in that context.
+ */
+final class BatchedCall implements Context.CancellationListener {
+
+  private static final Set<MethodDescriptor<?, ?>> METHODS =
+      Set.of(
+          KeyValueServiceGrpc.getGetMethod(),
+          KeyValueServiceGrpc.getPutMethod(),
+          KeyValueServiceGrpc.getDeleteMethod(),
+          KeyValueServiceGrpc.getUpdateMethod());
+
+  /** A larger request would delay the calls behind it, and gains little from batching. */
+  private static final int REQUEST_BYTES_MAX = 4 << 10;
+
+  /** An upper bound on the size of a call's ID, timeout and framing. */
+  private static final int OVERHEAD_BYTES = 40;
+
+  /** Receives exactly one notification about how the attempt ended. */
+  interface Owner {
+    /** Receives the response message of the call's unary method. */
+    void succeeded(Object response);
+
+    void failed(Status status, Metadata trailers, boolean sent);
+
+    /** The node didn't execute the call, so the owner must send it as a unary RPC. */
+    void sendAlone();
+  }
+
+  private enum State {
+    QUEUED,
+    SENT,
+    DONE
+  }
+
+  private final Engine engine;
+  private final Operation operation;
+  private final Context context;
+  private final long deadlineNanos;
+  private final Owner owner;
+  private final AtomicReference<State> state = new AtomicReference<>(State.QUEUED);
+  private volatile Future<?> expiry;
+  private volatile BatchStream stream;
+
+  BatchedCall(Engine engine, Operation operation, Context context, Duration timeout, Owner owner) {
+    this.engine = engine;
+    this.operation = operation;
+    this.context = context;
+    this.deadlineNanos = System.nanoTime() + timeout.toNanos();
+    this.owner = owner;
+  }
+
+  static boolean supports(MethodDescriptor<?, ?> method) {
+    return METHODS.contains(method);
+  }
+
+  /** Wraps the request of a supported method, or returns empty if it must be sent alone. */
+  static Optional<Operation> operation(Object request) {
+    Operation.Builder builder = Operation.newBuilder();
+    boolean decodable = true;
+    if (request instanceof GetRequest get) {
+      builder.setGet(get);
+    } else if (request instanceof PutRequest put) {
+      builder.setPut(put);
+      decodable =
+          isDecodable(put.getCondition().getRevision())
+              && isDecodable(put.getTtl().getSeconds())
+              && isDecodable(put.getExpireTime().getSeconds());
+    } else if (request instanceof DeleteRequest delete) {
+      builder.setDelete(delete);
+      decodable = isDecodable(delete.getCondition().getRevision());
+    } else {
+      builder.setUpdate((UpdateRequest) request);
+      decodable = isDecodable(builder.getUpdate().getTtl().getSeconds());
+    }
+    Operation operation = builder.build();
+    return decodable && operation.getSerializedSize() <= REQUEST_BYTES_MAX
+        ? Optional.of(operation)
+        : Optional.empty();
+  }
+
+  /** A node fails the whole stream if a message has an integer that JavaScript can't represent. */
+  private static boolean isDecodable(long number) {
+    return number >>> 53 == 0;
+  }
+
+  void queuedOn(BatchStream carrier) {
+    stream = carrier;
+  }
+
+  boolean isDone() {
+    return state.get() == State.DONE;
+  }
+
+  int bytes() {
+    return operation.getSerializedSize() + OVERHEAD_BYTES;
+  }
+
+  /** Starts to enforce the deadline and the context's cancellation, after the call is queued. */
+  void watch() {
+    context.addListener(this, Runnable::run);
+    try {
+      expiry = engine.timer().schedule(this::expire, remainingNanos(), TimeUnit.NANOSECONDS);
+    } catch (RejectedExecutionException closed) {
+      abort(Status.UNAVAILABLE.withDescription("the client is closed"));
+    }
+    if (isDone()) {
+      stopWatching();
+    }
+  }
+
+  /** Returns false if the call must not be sent, because it has ended or is about to. */
+  boolean markSent() {
+    return remainingNanos() > 0
+        && !context.isCancelled()
+        && state.compareAndSet(State.QUEUED, State.SENT);
+  }
+
+  Operation message(long id) {
+    // The server rejects a timeout that rounds to zero.
+    Duration timeout = Duration.ofNanos(Math.max(remainingNanos(), 1_000_000));
+    return operation.toBuilder().setId(id).setTimeout(Requests.duration(timeout)).build();
+  }
+
+  void complete(OperationResult result) {
+    int code = result.getStatus().getCode();
+    if (code == Status.Code.UNAUTHENTICATED.value()) {
+      // The node authenticated the stream earlier, so let the call present its token again.
+      sendAlone();
+    } else if (state.getAndSet(State.DONE) != State.DONE) {
+      report(() -> deliver(result));
+    }
+  }
+
+  private void deliver(OperationResult result) {
+    if (result.getStatus().getCode() != Status.Code.OK.value()) {
+      StatusRuntimeException error = Responses.exception(result.getStatus());
+      owner.failed(error.getStatus(), error.getTrailers(), true);
+    } else if (operation.hasGet() && result.hasGet()) {
+      owner.succeeded(result.getGet());
+    } else if (operation.hasPut() && result.hasPut()) {
+      owner.succeeded(result.getPut());
+    } else if (operation.hasDelete() && result.hasDelete()) {
+      owner.succeeded(result.getDelete());
+    } else if (operation.hasUpdate() && result.hasUpdate()) {
+      owner.succeeded(result.getUpdate());
+    } else {
+      owner.failed(UnaryOperation.NO_MESSAGE, new Metadata(), true);
+    }
+  }
+
+  void sendAlone() {
+    if (state.getAndSet(State.DONE) != State.DONE) {
+      report(owner::sendAlone);
+    }
+  }
+
+  /** Fails the call without a result. Other calls on its stream are not affected. */
+  void abort(Status status) {
+    State before = state.getAndSet(State.DONE);
+    if (before != State.DONE) {
+      stream.checkAbandoned();
+      report(() -> owner.failed(status, new Metadata(), before == State.SENT));
+    }
+  }
+
+  @Override
+  public void cancelled(Context ignored) {
+    abort(Contexts.statusFromCancelled(context));
+  }
+
+  private void expire() {
+    abort(Status.DEADLINE_EXCEEDED.withDescription("deadline exceeded before the node responded"));
+  }
+
+  private long remainingNanos() {
+    return deadlineNanos - System.nanoTime();
+  }
+
+  private void report(Runnable notification) {
+    engine
+        .results()
+        .execute(
+            () -> {
+              stopWatching();
+              context.run(notification);
+            });
+  }
+
+  private void stopWatching() {
+    context.removeListener(this);
+    Future<?> scheduled = expiry;
+    if (scheduled != null) {
+      scheduled.cancel(false);
+    }
+  }
+}
