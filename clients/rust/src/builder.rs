@@ -43,7 +43,8 @@ pub struct ClientBuilder {
     write: WriteOptions,
     resolvers: HashMap<String, Arc<dyn Resolver>>,
     token: Option<TokenSource>,
-    direct_routing: bool,
+    direct_routing: Option<bool>,
+    batching: Option<bool>,
     allow_plaintext_token: bool,
     /// True if a `kindreds://` URL asked for TLS.
     requires_tls: bool,
@@ -103,7 +104,8 @@ impl ClientBuilder {
             write: WriteOptions::new(),
             resolvers: HashMap::new(),
             token: None,
-            direct_routing: false,
+            direct_routing: None,
+            batching: None,
             allow_plaintext_token: false,
             requires_tls: false,
             #[cfg(feature = "tls")]
@@ -199,9 +201,23 @@ impl ClientBuilder {
     }
 
     /// Sends each operation directly to a replica of its key, even if that node is not a configured endpoint. This
-    /// saves one network hop. It is off by default.
+    /// saves one network hop.
+    ///
+    /// If you don't set this option, the client prefers replicas among the configured endpoints and connects to no
+    /// other node. With `false`, it uses the configured endpoints in round-robin order, whichever nodes store the key.
     pub fn direct_routing(mut self, on: bool) -> Self {
-        self.direct_routing = on;
+        self.direct_routing = Some(on);
+        self
+    }
+
+    /// Turns automatic batching on or off. With batching, concurrent gets, puts, deletes and CRDT updates share a
+    /// stream to each node, which saves CPU time on both sides. No call waits for a batch to fill, and each call keeps
+    /// its own deadline, retries and error.
+    ///
+    /// Batching is on by default unless [`attempts`](Self::attempts) is 1, because a call could then not be retried if
+    /// its stream failed.
+    pub fn batching(mut self, on: bool) -> Self {
+        self.batching = Some(on);
         self
     }
 
@@ -267,10 +283,15 @@ impl ClientBuilder {
                     "invalid endpoint or TLS settings (an endpoint must be host:port): {cause}"
                 ))
             })?;
+        let router = match self.direct_routing {
+            Some(on) => on.then(Router::default),
+            None => (endpoints.listed().count() > 1).then(Router::among_listed),
+        };
         Ok(Client {
             inner: Arc::new(Inner {
                 endpoints,
-                router: self.direct_routing.then(Router::default),
+                router,
+                batching: self.batching.unwrap_or(self.attempts > 1),
                 resolvers: self.resolvers,
                 read: self.read,
                 write: self.write,

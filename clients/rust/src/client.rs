@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::connection::{Endpoint, Stub, Transport};
+use crate::attempt::Attempt;
+use crate::connection::{Endpoint, Transport};
 use crate::data_types::Which;
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
@@ -53,6 +54,7 @@ pub struct Client {
 pub(crate) struct Inner {
     pub(crate) endpoints: Endpoints,
     pub(crate) router: Option<Router>,
+    pub(crate) batching: bool,
     pub(crate) resolvers: HashMap<String, Arc<dyn Resolver>>,
     pub(crate) read: ReadOptions,
     pub(crate) write: WriteOptions,
@@ -361,7 +363,9 @@ impl Client {
     ) -> Result<R::Output, Error> {
         let id = request.identify();
         let response = self
-            .attempt(&request, budget, |stub, request, _| R::send(stub, request))
+            .attempt(&request, budget, |attempt, request, _| {
+                request.send(attempt)
+            })
             .await
             .map_err(|error| error.of(id))?;
         self.learn_from(request.key(), &response);
@@ -373,37 +377,23 @@ impl Client {
         &self,
         request: &R,
         budget: Budget,
-        send: impl Fn(Stub, tonic::Request<R>, bool) -> F + Send + Sync,
+        send: impl Fn(Attempt, R, bool) -> F + Send + Sync,
     ) -> Result<A, Error>
     where
         R: Request,
         F: Future<Output = Result<A, Status>> + Send,
     {
-        let replica = self.replica_for(request.key(), budget).await;
-        retry::run(
-            R::KIND,
-            budget,
-            &self.inner.endpoints,
-            replica,
-            |connection, remaining, unknown| {
-                let mut request = request.clone();
-                if unknown {
-                    request.mark_retry();
-                }
-                let mut timed = tonic::Request::new(request);
-                timed.set_timeout(remaining);
-                let response = send(connection.stub(), timed, unknown);
-                async move {
-                    response
-                        .await
-                        .map_err(|status| retry::failure(R::KIND, &connection, status))
-                }
-            },
-        )
+        retry::on_key(self, R::KIND, request.key(), budget, |attempt, unknown| {
+            let mut request = request.clone();
+            if unknown {
+                request.mark_retry();
+            }
+            send(attempt, request, unknown)
+        })
         .await
     }
 
-    /// Returns a connected replica of the key, or `None` if direct routing is off or no replica is connected.
+    /// Returns a connected replica of the key, or `None` if the caller should use any endpoint.
     pub(crate) async fn replica_for(
         &self,
         key: &proto::Key,

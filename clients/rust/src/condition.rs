@@ -5,7 +5,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::connection::Stub;
+use crate::attempt::Attempt;
 use crate::error::{Error, Outcome};
 use crate::operation::OperationFuture;
 use crate::proto::{self, condition::Test, write_options::Strength};
@@ -131,8 +131,8 @@ impl<R: Compare> OnlyIf<R> {
         let is_certain =
             condition.is_some_and(|condition| matches!(condition.test, Some(Test::Revision(_))));
         self.client
-            .attempt(&self.request, budget, |stub, request, unknown| {
-                let response = R::compare(stub, request);
+            .attempt(&self.request, budget, |attempt, request, unknown| {
+                let response = request.compare(attempt);
                 async move { response.await?.into_compared(unknown && !is_certain) }
             })
             .await
@@ -154,10 +154,10 @@ pub trait Compare: Request {
     /// Returns the fields that puts and deletes share.
     fn fields(&mut self) -> Fields<'_>;
 
-    /// Sends the write as a unary call.
+    /// Sends the write once.
     fn compare(
-        stub: Stub,
-        request: tonic::Request<Self>,
+        self,
+        attempt: Attempt,
     ) -> impl Future<Output = Result<CompareResponse, Status>> + Send;
 }
 
@@ -209,11 +209,8 @@ macro_rules! compare {
                 }
             }
 
-            async fn compare(
-                mut stub: Stub,
-                request: tonic::Request<Self>,
-            ) -> Result<CompareResponse, Status> {
-                let mut response = stub.$method(request).await?.into_inner();
+            async fn compare(self, attempt: Attempt) -> Result<CompareResponse, Status> {
+                let mut response = attempt.$method(self).await?;
                 Ok(CompareResponse {
                     applied: response.applied(),
                     current: response.current.take(),

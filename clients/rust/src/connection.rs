@@ -12,6 +12,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::backoff::Backoff;
+use crate::batcher::Batcher;
 use crate::proto::key_value_service_client::KeyValueServiceClient;
 use crate::stream_pool::StreamPool;
 
@@ -40,6 +41,13 @@ const HTTP_PORT: &str = "the port serves HTTP/1 instead of gRPC, so it may be th
 /// Supplies the client's token for each call.
 pub(crate) type TokenSource = Arc<dyn Fn() -> String + Send + Sync>;
 
+/// The value of the `authorization` header.
+pub(crate) type Token = Option<MetadataValue<Ascii>>;
+
+/// A request extension that replaces the client's current token.
+#[derive(Clone)]
+pub(crate) struct FixedToken(pub(crate) Token);
+
 /// Adds the client's token to the metadata of each call.
 #[derive(Clone)]
 pub struct Authorization {
@@ -52,7 +60,7 @@ impl Authorization {
     }
 
     /// Returns the current value of the `authorization` header.
-    pub(crate) fn value(&self) -> Result<Option<MetadataValue<Ascii>>, Status> {
+    pub(crate) fn value(&self) -> Result<Token, Status> {
         let Some(token) = &self.token else {
             return Ok(None);
         };
@@ -72,7 +80,11 @@ impl std::fmt::Debug for Authorization {
 
 impl Interceptor for Authorization {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(value) = self.value()? {
+        let token = match request.extensions_mut().remove() {
+            Some(FixedToken(token)) => token,
+            None => self.value()?,
+        };
+        if let Some(value) = token {
             request.metadata_mut().insert("authorization", value);
         }
         Ok(request)
@@ -113,6 +125,7 @@ impl Connection {
 pub(crate) struct Endpoint {
     pub(crate) address: String,
     pub(crate) pool: StreamPool,
+    pub(crate) batcher: Batcher,
     state: Mutex<State>,
     /// Signals that an operation is waiting for this endpoint, which cuts the backoff short.
     wanted: Notify,
@@ -130,10 +143,16 @@ struct State {
 }
 
 impl Endpoint {
-    pub(crate) fn new(address: String, pool: StreamPool, changed: Arc<watch::Sender<()>>) -> Self {
+    pub(crate) fn new(
+        address: String,
+        pool: StreamPool,
+        batcher: Batcher,
+        changed: Arc<watch::Sender<()>>,
+    ) -> Self {
         Self {
             address,
             pool,
+            batcher,
             state: Mutex::default(),
             wanted: Notify::new(),
             broken: Notify::new(),
@@ -194,6 +213,10 @@ impl Endpoint {
             transport: state.transport.clone()?,
             generation: state.generation,
         })
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        self.state().transport.is_some()
     }
 
     /// Returns the number of failed connection attempts so far.

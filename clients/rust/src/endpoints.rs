@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
+use crate::batcher::Batcher;
 use crate::connection::{Authorization, Connection, Endpoint};
 use crate::no_connection::{self, NoConnection};
 use crate::stream_pool::StreamPool;
@@ -136,6 +137,22 @@ impl Endpoints {
         }
     }
 
+    /// Returns the addresses of the configured endpoints.
+    pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
+        self.given.iter().map(|one| one.address.as_str())
+    }
+
+    /// Returns one of the connected, configured endpoints whose address is `wanted`, in round-robin order.
+    pub(crate) fn next_among(&self, wanted: impl Fn(&str) -> bool) -> Option<Arc<Endpoint>> {
+        let usable = |one: &&Arc<Endpoint>| wanted(&one.address) && one.is_connected();
+        let usable: Vec<_> = self.given.iter().filter(usable).collect();
+        if usable.is_empty() {
+            return None;
+        }
+        let next = self.next.fetch_add(1, Ordering::Relaxed);
+        Some(Arc::clone(usable[next % usable.len()]))
+    }
+
     /// Returns the connected endpoint with the fewest streams, other than those in `avoided`. Ties are broken randomly.
     pub(crate) fn least_busy(&self, avoided: &HashSet<String>) -> Option<Connection> {
         self.given
@@ -147,7 +164,7 @@ impl Endpoints {
 
     /// Returns a connection to each configured endpoint that can be reached before the `within` timeout expires.
     pub(crate) async fn reachable(&self, within: Duration) -> Vec<Connection> {
-        let addresses: Vec<&str> = self.given.iter().map(|one| one.address.as_str()).collect();
+        let addresses: Vec<&str> = self.listed().collect();
         self.connect_to(addresses.into_iter(), within).await;
         self.given.iter().filter_map(Endpoint::connection).collect()
     }
@@ -187,7 +204,13 @@ impl Endpoints {
     fn open(&self, address: String) -> Result<Maintained, tonic::transport::Error> {
         let target = (self.connector)(&address)?;
         let pool = StreamPool::new(target.clone(), self.authorization.clone());
-        let endpoint = Arc::new(Endpoint::new(address, pool, Arc::clone(&self.changed)));
+        let batcher = Batcher::new(self.authorization.clone());
+        let endpoint = Arc::new(Endpoint::new(
+            address,
+            pool,
+            batcher,
+            Arc::clone(&self.changed),
+        ));
         let maintained = Arc::clone(&endpoint);
         let authorization = self.authorization.clone();
         let task = self

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tonic::Status;
 
-use crate::connection::Stub;
+use crate::attempt::Attempt;
 use crate::defaults::{self, Inherited};
 use crate::error::{Error, Kind};
 use crate::operation::wire_duration;
@@ -60,15 +60,12 @@ impl Field {
             options: Some(self.write.clone().request_id(id).into()),
         };
         let updated = defaults::send(request, self.write_inherited, |request| {
-            self.call(Kind::Write, move |mut stub: Stub, timeout, is_retry| {
+            self.call(Kind::Write, move |attempt, is_retry| {
                 let mut request = request.clone();
                 if let Some(options) = &mut request.options {
                     options.retry = is_retry.then_some(true);
                 }
-                async move {
-                    let response = stub.update(timed(request, timeout)).await?;
-                    Ok::<_, Status>(response.into_inner())
-                }
+                attempt.update(request)
             })
         });
         let updated = updated.await.map_err(|error| error.of(Some(id)))?;
@@ -102,10 +99,10 @@ impl Field {
             options: Some(options.into()),
         };
         let call = defaults::send(request, self.read_inherited, |request| {
-            self.call(Kind::Read, move |mut stub: Stub, timeout, _| {
-                let request = timed(request.clone(), timeout);
+            self.call(Kind::Read, move |attempt, _| {
+                let request = request.clone();
                 async move {
-                    let mut response = stub.get(request).await?.into_inner();
+                    let mut response = attempt.get(request).await?;
                     let value = match response.versions.pop().map(|version| version.body) {
                         None => MergedValue::default(),
                         Some(Some(Body::Merged(value))) => value,
@@ -124,34 +121,20 @@ impl Field {
         Ok(self.field_of(value))
     }
 
-    /// Sends a request with retries. `send` receives the remaining time and whether the attempt is a retry.
+    /// Sends a request with retries. `send` receives whether the attempt is a retry.
     async fn call<A, F>(
         &self,
         kind: Kind,
-        mut send: impl FnMut(Stub, Duration, bool) -> F + Send,
+        mut send: impl FnMut(Attempt, bool) -> F + Send,
     ) -> Result<A, Error>
     where
         F: Future<Output = Result<A, Status>> + Send,
     {
-        let inner = &self.client.inner;
-        let budget = inner.budget();
-        let replica = self.client.replica_for(&self.key, budget).await;
+        let budget = self.client.inner.budget();
         let mut is_retry = false;
-        retry::run(
-            kind,
-            budget,
-            &inner.endpoints,
-            replica,
-            |connection, remaining, _| {
-                let response = send(connection.stub(), remaining, is_retry);
-                is_retry = true;
-                async move {
-                    response
-                        .await
-                        .map_err(|status| retry::failure(kind, &connection, status))
-                }
-            },
-        )
+        retry::on_key(&self.client, kind, &self.key, budget, |attempt, _| {
+            send(attempt, std::mem::replace(&mut is_retry, true))
+        })
         .await
     }
 
@@ -165,12 +148,6 @@ impl Field {
         }
         value
     }
-}
-
-fn timed<R>(message: R, timeout: Duration) -> tonic::Request<R> {
-    let mut request = tonic::Request::new(message);
-    request.set_timeout(timeout);
-    request
 }
 
 /// Defines the option setters of a data type. The type must have a member named `field`, and a `with` method that

@@ -53,9 +53,12 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod attempt;
 mod backoff;
 mod batch;
 mod batch_call;
+mod batcher;
+mod batcher_stream;
 mod bucket;
 mod bucket_streams;
 mod builder;

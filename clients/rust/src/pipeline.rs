@@ -11,7 +11,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Status};
 
-use crate::connection::{self, Connection};
+use crate::batcher_stream::lock;
+use crate::connection::{self, Connection, Token};
 use crate::error::{Error, Kind};
 use crate::operation::{Delete, Expiry, Get, Put, Touch, wire_duration};
 use crate::proto::{
@@ -79,8 +80,6 @@ struct OpenStream {
     /// token was renewed right after this read.
     token: Token,
 }
-
-type Token = Option<MetadataValue<Ascii>>;
 
 /// A queued operation. Each queued operation holds an in-flight permit, so the number of permits bounds the queue.
 struct Entry {
@@ -410,8 +409,4 @@ async fn read(
             Err(status) => return status,
         }
     }
-}
-
-fn lock(waiting: &Waiting) -> std::sync::MutexGuard<'_, HashMap<u64, Waiter>> {
-    waiting.lock().unwrap_or_else(PoisonError::into_inner)
 }

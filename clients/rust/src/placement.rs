@@ -1,6 +1,7 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
@@ -17,6 +18,11 @@ use crate::{Client, request};
 
 /// The minimum interval between fetches of a bucket's table.
 const REFRESH_MIN: Duration = Duration::from_secs(1);
+
+/// Without direct routing, the client fetches a table once in this many requests that lack one, so a short-lived
+/// program never does. After a failed fetch, it waits for `FAILED_FETCH_PAUSE`.
+const REQUESTS_PER_FETCH: usize = 256;
+const FAILED_FETCH_PAUSE: Duration = Duration::from_secs(60);
 
 /// How long an operation may wait for its bucket's placement table to be fetched for the first time. The wait is also
 /// capped at half of the operation's remaining time.
@@ -38,6 +44,8 @@ pub struct Placement {
     /// Indexes into `nodes`. The replicas of partition p, in preference order, are
     /// `homes[p * replication..][..replication]`.
     homes: Vec<u32>,
+    /// Caches the result of `identifies` for the router.
+    is_routable: OnceLock<bool>,
 }
 
 impl Placement {
@@ -78,6 +86,13 @@ impl Placement {
 
     fn addresses(&self) -> impl Iterator<Item = &str> {
         self.nodes.iter().map(|node| node.address.as_str())
+    }
+
+    /// Returns true if each configured endpoint is the advertised address of exactly one node. Any other address may
+    /// belong to a load balancer, which routing would starve of requests.
+    fn identifies(&self, endpoints: &Endpoints) -> bool {
+        let nodes_at = |listed: &str| self.addresses().filter(|&one| one == listed).count();
+        endpoints.listed().all(|listed| nodes_at(listed) == 1)
     }
 
     fn replica_nodes(&self, token: u64) -> impl Iterator<Item = &proto::PlacementNode> {
@@ -156,6 +171,7 @@ impl TryFrom<GetPlacementResponse> for Placement {
             replication,
             nodes: response.nodes,
             homes: response.homes,
+            is_routable: OnceLock::new(),
         })
     }
 }
@@ -171,16 +187,28 @@ fn partition(token: u64, bits: u32) -> usize {
 #[derive(Default)]
 pub(crate) struct Router {
     tables: Mutex<HashMap<String, Arc<Table>>>,
+    /// Restricts routing to the configured endpoints.
+    is_listed_only: bool,
+    /// The number of requests that found no table.
+    misses: AtomicUsize,
 }
 
 #[derive(Default)]
 struct Table {
     placement: RwLock<Option<Arc<Placement>>>,
-    /// The time of the last fetch. The lock is held during a fetch.
-    fetched_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
+    /// The earliest time for the next fetch. The lock is held during a fetch.
+    next_fetch_at: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
 impl Router {
+    /// Returns a router that never connects to other nodes and never delays a request.
+    pub(crate) fn among_listed() -> Self {
+        Self {
+            is_listed_only: true,
+            ..Self::default()
+        }
+    }
+
     /// Returns the key's first connected replica, or `None` if the caller should use any endpoint. If the bucket's
     /// placement table has not been fetched yet, waits briefly for it.
     pub(crate) async fn replica_for(
@@ -189,28 +217,56 @@ impl Router {
         budget: Budget,
         key: &proto::Key,
     ) -> Option<Arc<Endpoint>> {
+        if self.is_listed_only {
+            return self.listed_replica(client, key);
+        }
         let table = self.table(&key.bucket);
         if table.placement().is_none() {
-            table.fetch(client, &key.bucket);
+            table.fetch(client, &key.bucket, false);
             // Limit the wait, so that an unresponsive node can't use up the operation's timeout. Without the table, the
             // request just takes an extra hop.
             let remaining = budget.deadline.saturating_duration_since(Instant::now());
-            let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.fetched_at.lock()).await;
+            let _ = timeout(FIRST_WITHIN.min(remaining / 2), table.next_fetch_at.lock()).await;
         }
         let placement = table.placement()?;
         let endpoints = &client.inner.endpoints;
         placement
             .replica_nodes(Placement::token_of(key))
             .filter_map(|node| endpoints.at(&node.address))
-            .find(|endpoint| endpoint.connection().is_some())
+            .find(|endpoint| endpoint.is_connected())
+    }
+
+    /// Picks among the configured replicas of the key in round-robin order, so that a hot key doesn't load one node.
+    fn listed_replica(&self, client: &Client, key: &proto::Key) -> Option<Arc<Endpoint>> {
+        let Some(placement) = self.known(&key.bucket).and_then(|table| table.placement()) else {
+            let misses = self.misses.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
+            if misses.is_multiple_of(REQUESTS_PER_FETCH) {
+                self.table(&key.bucket).fetch(client, &key.bucket, true);
+            }
+            return None;
+        };
+        let endpoints = &client.inner.endpoints;
+        if !*placement
+            .is_routable
+            .get_or_init(|| placement.identifies(endpoints))
+        {
+            return None;
+        }
+        let token = Placement::token_of(key);
+        endpoints.next_among(|address| {
+            placement
+                .replica_nodes(token)
+                .any(|node| node.address == address)
+        })
     }
 
     /// Fetches the bucket's table again if a response reports a different map version.
     pub(crate) fn layout_seen(&self, client: &Client, bucket: &str, topology_epoch: u64) {
-        let table = self.table(bucket);
         let is_other = |placement: Arc<Placement>| placement.topology_epoch != topology_epoch;
-        if table.placement().is_some_and(is_other) {
-            table.fetch(client, bucket);
+        if let Some(table) = self.known(bucket)
+            && table.placement().is_some_and(is_other)
+        {
+            table.fetch(client, bucket, self.is_listed_only);
         }
     }
 
@@ -221,6 +277,11 @@ impl Router {
         placements
             .flat_map(|one| one.addresses().map(str::to_owned).collect::<Vec<_>>())
             .collect()
+    }
+
+    fn known(&self, bucket: &str) -> Option<Arc<Table>> {
+        let tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        tables.get(bucket).cloned()
     }
 
     fn table(&self, bucket: &str) -> Arc<Table> {
@@ -240,30 +301,35 @@ impl Table {
 
     /// Fetches the table in the background, unless a fetch is in progress or was tried recently. Failures are ignored,
     /// because a missing or stale table only costs an extra hop.
-    fn fetch(self: &Arc<Self>, client: &Client, bucket: &str) {
-        let Ok(mut fetched_at) = Arc::clone(&self.fetched_at).try_lock_owned() else {
+    fn fetch(self: &Arc<Self>, client: &Client, bucket: &str, is_listed_only: bool) {
+        let Ok(mut next_fetch_at) = Arc::clone(&self.next_fetch_at).try_lock_owned() else {
             return;
         };
-        if fetched_at.is_some_and(|at| at.elapsed() < REFRESH_MIN) {
+        let now = Instant::now();
+        if next_fetch_at.is_some_and(|at| now < at) {
             return;
         }
-        *fetched_at = Some(Instant::now());
+        *next_fetch_at = Some(now + REFRESH_MIN);
         let table = Arc::clone(self);
         let inner = Arc::clone(&client.inner);
         let bucket = bucket.to_owned();
         tokio::spawn(async move {
             let endpoints = &inner.endpoints;
             if let Ok(placement) = Placement::fetch(endpoints, inner.budget(), &bucket).await {
-                endpoints
-                    .connect_to(placement.addresses(), CONNECT_WITHIN)
-                    .await;
+                if !is_listed_only {
+                    endpoints
+                        .connect_to(placement.addresses(), CONNECT_WITHIN)
+                        .await;
+                }
                 let place = table.placement.write();
                 *place.unwrap_or_else(PoisonError::into_inner) = Some(placement);
                 if let Some(router) = &inner.router {
                     endpoints.retain(&router.addresses());
                 }
+            } else if is_listed_only {
+                *next_fetch_at = Some(now + FAILED_FETCH_PAUSE);
             }
-            drop(fetched_at);
+            drop(next_fetch_at);
         });
     }
 }

@@ -3,7 +3,7 @@ use std::future::Future;
 use bytes::Bytes;
 use tonic::Status;
 
-use crate::connection::Stub;
+use crate::attempt::Attempt;
 use crate::error::{Error, Kind};
 use crate::options::RequestId;
 use crate::proto::{self, mutation, operation, operation_result};
@@ -37,11 +37,8 @@ pub trait Request: Clone + Send + Sync + 'static {
     /// the request ID would treat the write as new.
     fn mark_retry(&mut self);
 
-    /// Sends the request as a unary call.
-    fn send(
-        stub: Stub,
-        request: tonic::Request<Self>,
-    ) -> impl Future<Output = Result<Self::Output, Status>> + Send;
+    /// Sends the request once.
+    fn send(self, attempt: Attempt) -> impl Future<Output = Result<Self::Output, Status>> + Send;
 
     /// Converts the request to a pipeline operation.
     fn into_operation(self) -> operation::Op;
@@ -173,8 +170,8 @@ impl Request for proto::GetRequest {
 
     fn mark_retry(&mut self) {}
 
-    async fn send(mut stub: Stub, request: tonic::Request<Self>) -> Result<GetResult, Status> {
-        let response = stub.get(request).await?.into_inner();
+    async fn send(self, attempt: Attempt) -> Result<GetResult, Status> {
+        let response = attempt.get(self).await?;
         match results::type_mismatch(&response) {
             Some(status) => Err(status),
             None => Ok(response.into()),
@@ -215,8 +212,8 @@ impl Request for proto::PutRequest {
         mark(&mut self.options);
     }
 
-    async fn send(mut stub: Stub, request: tonic::Request<Self>) -> Result<PutResult, Status> {
-        Ok(stub.put(request).await?.into_inner().into())
+    async fn send(self, attempt: Attempt) -> Result<PutResult, Status> {
+        Ok(attempt.put(self).await?.into())
     }
 
     fn into_operation(self) -> operation::Op {
@@ -253,8 +250,8 @@ impl Request for proto::DeleteRequest {
         mark(&mut self.options);
     }
 
-    async fn send(mut stub: Stub, request: tonic::Request<Self>) -> Result<PutResult, Status> {
-        Ok(stub.delete(request).await?.into_inner().into())
+    async fn send(self, attempt: Attempt) -> Result<PutResult, Status> {
+        Ok(attempt.delete(self).await?.into())
     }
 
     fn into_operation(self) -> operation::Op {
@@ -289,8 +286,8 @@ impl Request for proto::TouchRequest {
         mark(&mut self.options);
     }
 
-    async fn send(mut stub: Stub, request: tonic::Request<Self>) -> Result<TouchResult, Status> {
-        Ok(stub.touch(request).await?.into_inner().into())
+    async fn send(self, attempt: Attempt) -> Result<TouchResult, Status> {
+        Ok(attempt.touch(self).await?.into())
     }
 
     fn into_operation(self) -> operation::Op {

@@ -5,10 +5,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::Code;
 
+use crate::attempt::Attempt;
 use crate::backoff::Backoff;
 use crate::connection::{Connection, Endpoint};
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind, Outcome};
+use crate::{Client, proto};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
@@ -144,6 +146,43 @@ where
             Err(error) => attempts.again_after(error).await?,
         }
     }
+}
+
+/// Runs an operation on one key with retries. The first attempt prefers a replica of the key and may be batched. `send`
+/// receives whether an earlier attempt may have been applied.
+pub(crate) async fn on_key<T, F>(
+    client: &Client,
+    kind: Kind,
+    key: &proto::Key,
+    budget: Budget,
+    mut send: impl FnMut(Attempt, bool) -> F + Send,
+) -> Result<T, Error>
+where
+    F: Future<Output = Result<T, tonic::Status>> + Send,
+{
+    let replica = client.replica_for(key, budget).await;
+    let mut may_batch = client.inner.batching;
+    let endpoints = &client.inner.endpoints;
+    run(
+        kind,
+        budget,
+        endpoints,
+        replica,
+        |connection, _, unknown| {
+            let attempt = Attempt {
+                connection: connection.clone(),
+                deadline: budget.deadline,
+                may_batch: std::mem::take(&mut may_batch),
+            };
+            let response = send(attempt, unknown);
+            async move {
+                response
+                    .await
+                    .map_err(|status| failure(kind, &connection, status))
+            }
+        },
+    )
+    .await
 }
 
 /// Waits for one unary call until `deadline`.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tonic::{Code, Status};
 
-use crate::proto::{ErrorDetail, ErrorReason, WriteOutcome, rpc};
+use crate::proto::{ErrorDetail, ErrorReason, ItemStatus, WriteOutcome, rpc};
 
 /// Returns true if a retry, possibly on another node, may succeed.
 pub(crate) fn is_transient(reason: ErrorReason) -> bool {
@@ -58,6 +58,15 @@ pub(crate) fn with_detail(code: Code, message: &str, detail: &ErrorDetail) -> St
         }],
     };
     Status::with_details(code, message, status.encode_to_vec().into())
+}
+
+/// Converts the status of a pipeline operation to the status that a unary call would return.
+pub(crate) fn of_item(item: ItemStatus) -> Status {
+    let code = Code::from_i32(item.code);
+    match &item.detail {
+        Some(detail) => with_detail(code, &item.message, detail),
+        None => Status::new(code, item.message),
+    }
 }
 
 /// Returns true if the status was generated locally after a connection failure, and was not sent by a server.

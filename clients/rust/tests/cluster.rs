@@ -100,6 +100,7 @@ async fn against_a_real_cluster() {
     rejected_writes_are_not_applied(&cluster).await;
     a_retried_write_is_applied_once(&cluster).await;
     direct_routing_reaches_a_replica(&cluster).await;
+    concurrent_calls_get_their_own_results(&cluster).await;
     examples_run(&cluster);
 }
 
@@ -162,6 +163,29 @@ async fn a_retried_write_is_applied_once(cluster: &Cluster) {
         panic!("expected the write to be applied");
     };
     assert_eq!(dot, first.dot);
+}
+
+async fn concurrent_calls_get_their_own_results(cluster: &Cluster) {
+    let builder = Client::builder(&cluster.endpoints).timeout(READY_WITHIN);
+    let client = builder.connect().await.unwrap();
+    let mut callers = tokio::task::JoinSet::new();
+    for caller in 0..64 {
+        let client = client.clone();
+        callers.spawn(async move {
+            for round in 0..3 {
+                let name = key(&format!("concurrent-{caller}-{round}"));
+                client.put("default", &name, name.clone()).await.unwrap();
+                let GetResult::Found(found) = client.get("default", &name).await.unwrap() else {
+                    panic!("expected one value for {name}");
+                };
+                assert_eq!(found.value.data, name);
+                let error = client.put("nowhere", &name, "").await.unwrap_err();
+                assert_eq!(error.code(), kindred_client::Code::NotFound);
+                assert_eq!(error.outcome(), Some(Outcome::NotApplied));
+            }
+        });
+    }
+    callers.join_all().await;
 }
 
 async fn direct_routing_reaches_a_replica(cluster: &Cluster) {

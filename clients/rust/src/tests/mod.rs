@@ -1,15 +1,18 @@
 //! Tests of the client against scripted fake nodes.
 
+mod batching;
 mod data_types;
 mod delete_range;
 mod groups;
 mod linearizable;
+mod listed_routing;
 mod node;
 mod operations;
 mod retries;
 mod scan_and_watch;
 mod scripted_streams;
 mod streams;
+mod topology;
 
 use bytes::Bytes;
 

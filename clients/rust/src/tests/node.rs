@@ -15,12 +15,13 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use crate::proto::key_value_service_server::{KeyValueService, KeyValueServiceServer};
 use crate::proto::operation::Op;
 use crate::proto::operation_result::Result as OpResult;
-use crate::proto::topology_service_server::{TopologyService, TopologyServiceServer};
+use crate::proto::topology_service_server::TopologyServiceServer;
 use crate::proto::watch_service_server::{WatchService, WatchServiceServer};
 use crate::proto::{self, ErrorDetail, ErrorReason, ItemStatus, WriteOutcome, rpc};
 use crate::status;
 
 use super::scripted_streams::ScriptedStreams;
+use super::topology::Topology;
 
 /// The node's reaction to one operation.
 #[allow(clippy::large_enum_variant, reason = "size doesn't matter in tests")]
@@ -31,6 +32,19 @@ pub(super) enum Reply {
     Hang,
     /// End the operation's stream without responding.
     EndStream,
+    /// End the operation's stream with a status.
+    FailStream(Status),
+}
+
+/// What a node has seen of Pipeline streams.
+#[derive(Default)]
+pub(super) struct Pipelines {
+    /// Makes the node reject each stream, like a proxy that doesn't serve the method.
+    pub(super) is_unsupported: bool,
+    /// The `authorization` header of each stream, including the rejected ones.
+    pub(super) tokens: Vec<Option<String>>,
+    pub(super) open: usize,
+    pub(super) messages: Vec<Vec<proto::Operation>>,
 }
 
 type Script = dyn Fn(&Op) -> Reply + Send + Sync;
@@ -40,6 +54,8 @@ pub(super) struct Node {
     pub(super) address: String,
     pub(super) scans: ScriptedStreams<proto::ScanRequest, proto::ScanResponse>,
     pub(super) watches: ScriptedStreams<proto::WatchRequest, proto::WatchResponse>,
+    pub(super) topology: Topology,
+    pub(super) pipelines: Arc<Mutex<Pipelines>>,
     received: Arc<Mutex<Vec<Op>>>,
     server: AbortHandle,
 }
@@ -57,20 +73,24 @@ impl Node {
         let address = listener.local_addr().unwrap().to_string();
         let received = Arc::<Mutex<Vec<Op>>>::default();
         let (scans, watches) = (ScriptedStreams::default(), ScriptedStreams::default());
+        let (topology, pipelines) = (Topology::default(), Arc::default());
         let service = Service {
+            pipelines: Arc::clone(&pipelines),
             script: Arc::new(script),
             received: Arc::clone(&received),
             scans: scans.clone(),
         };
         let server = tonic::transport::Server::builder()
             .add_service(KeyValueServiceServer::new(service))
-            .add_service(TopologyServiceServer::new(SilentTopology))
+            .add_service(TopologyServiceServer::new(topology.clone()))
             .add_service(WatchServiceServer::new(Watches(watches.clone())))
             .serve_with_incoming(TcpListenerStream::new(listener));
         Self {
             address,
             scans,
             watches,
+            topology,
+            pipelines,
             received,
             server: tokio::spawn(server).abort_handle(),
         }
@@ -117,7 +137,9 @@ pub(super) fn failure_with(code: Code, detail: &ErrorDetail) -> Status {
 /// An item's position in its message, and its result.
 type ItemReply = (usize, Result<OpResult, ItemStatus>);
 
+#[derive(Clone)]
 struct Service {
+    pipelines: Arc<Mutex<Pipelines>>,
     script: Arc<Script>,
     received: Arc<Mutex<Vec<Op>>>,
     scans: ScriptedStreams<proto::ScanRequest, proto::ScanResponse>,
@@ -135,22 +157,25 @@ impl Service {
             Reply::Success(result) => Ok(result),
             Reply::Fail(status) => Err(status),
             Reply::Hang => pending().await,
-            Reply::EndStream => unreachable!("a unary call has no stream to end"),
+            Reply::EndStream | Reply::FailStream(_) => {
+                unreachable!("a unary call has no stream to end")
+            }
         }
     }
 
-    /// Returns the replies to a message's items up to the first `EndStream`, and whether there was one.
-    fn items(&self, operations: Vec<Op>) -> (Vec<ItemReply>, bool) {
+    /// Returns the replies to a message's items up to the first that ends the stream, and how the stream ends.
+    fn items(&self, operations: Vec<Op>) -> (Vec<ItemReply>, Option<Status>) {
         let mut replies = Vec::new();
         for (index, operation) in operations.into_iter().enumerate() {
             match self.reply(operation) {
                 Reply::Success(result) => replies.push((index, Ok(result))),
                 Reply::Fail(status) => replies.push((index, Err(item_status(&status)))),
                 Reply::Hang => {}
-                Reply::EndStream => return (replies, true),
+                Reply::EndStream => return (replies, Some(Status::ok(""))),
+                Reply::FailStream(status) => return (replies, Some(status)),
             }
         }
-        (replies, false)
+        (replies, None)
     }
 }
 
@@ -282,21 +307,30 @@ impl KeyValueService for Service {
         &self,
         request: Request<Streaming<proto::PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        let service = Self {
-            script: Arc::clone(&self.script),
-            received: Arc::clone(&self.received),
-            scans: self.scans.clone(),
-        };
+        let service = self.clone();
+        let mut pipelines = self.pipelines.lock().unwrap();
+        let token = request.metadata().get("authorization");
+        pipelines
+            .tokens
+            .push(token.map(|token| token.to_str().unwrap().to_owned()));
+        if pipelines.is_unsupported {
+            return Err(Status::unimplemented("unknown method"));
+        }
+        pipelines.open += 1;
         let mut requests = request.into_inner();
         let (responses, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
+            let mut is_hung = false;
             while let Ok(Some(message)) = requests.message().await {
+                let recorded = message.operations.clone();
+                service.pipelines.lock().unwrap().messages.push(recorded);
                 let (ids, operations) = message
                     .operations
                     .into_iter()
                     .map(|operation| (operation.id, operation.op.unwrap()))
                     .unzip::<u64, Op, Vec<_>, Vec<_>>();
                 let (replies, end) = service.items(operations);
+                is_hung = end.is_none() && (is_hung || replies.len() < ids.len());
                 let results = replies.into_iter().map(|(index, reply)| {
                     let (status, result) = match reply {
                         Ok(result) => (None, Some(result)),
@@ -310,10 +344,20 @@ impl KeyValueService for Service {
                 });
                 let results = results.collect();
                 let response = proto::PipelineResponse { results };
-                if responses.send(Ok(response)).await.is_err() || end {
-                    return;
+                if responses.send(Ok(response)).await.is_err() {
+                    break;
+                }
+                if let Some(status) = end {
+                    if status.code() != Code::Ok {
+                        responses.send(Err(status)).await.unwrap();
+                    }
+                    break;
                 }
             }
+            if is_hung {
+                responses.closed().await;
+            }
+            service.pipelines.lock().unwrap().open -= 1;
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
@@ -346,41 +390,5 @@ impl WatchService for Watches {
         request: Request<proto::WatchRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         Ok(self.0.serve(request.into_inner()))
-    }
-}
-
-/// A topology service that never responds.
-struct SilentTopology;
-
-#[tonic::async_trait]
-impl TopologyService for SilentTopology {
-    async fn get_topology(
-        &self,
-        _: Request<proto::GetTopologyRequest>,
-    ) -> Result<Response<proto::GetTopologyResponse>, Status> {
-        pending().await
-    }
-
-    type WatchTopologyStream = Responses<proto::WatchTopologyResponse>;
-
-    async fn watch_topology(
-        &self,
-        _: Request<proto::WatchTopologyRequest>,
-    ) -> Result<Response<Self::WatchTopologyStream>, Status> {
-        pending().await
-    }
-
-    async fn locate(
-        &self,
-        _: Request<proto::LocateRequest>,
-    ) -> Result<Response<proto::LocateResponse>, Status> {
-        pending().await
-    }
-
-    async fn get_placement(
-        &self,
-        _: Request<proto::GetPlacementRequest>,
-    ) -> Result<Response<proto::GetPlacementResponse>, Status> {
-        pending().await
     }
 }

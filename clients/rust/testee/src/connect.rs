@@ -15,9 +15,11 @@ pub(crate) fn client(request: &Json) -> Result<Client> {
         Some(url) => ClientBuilder::from_url(url)?,
         None => Client::builder(endpoints.filter_map(Json::as_str)),
     }
-    .direct_routing(request["directRouting"] == true)
     .read_options(json::read_options(&request["read"])?)
     .write_options(json::write_options(&request["write"])?);
+    if request["directRouting"] == true {
+        builder = builder.direct_routing(true);
+    }
     if let Some(ms) = request["timeoutMs"].as_u64() {
         builder = builder.timeout(Duration::from_millis(ms));
     }

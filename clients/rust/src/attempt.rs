@@ -1,0 +1,101 @@
+//! One attempt of a single-key operation, which is either batched or sent as a unary call.
+
+use prost::Message as _;
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::connection::Connection;
+use crate::proto::{self, operation::Op, operation_result::Result as OpResult};
+
+/// Sends one request. The response or status is the same whether or not the request is batched.
+pub struct Attempt {
+    pub(crate) connection: Connection,
+    pub(crate) deadline: Instant,
+    pub(crate) may_batch: bool,
+}
+
+/// Sends a request through the endpoint's batcher, or as a unary call if the batcher declines it.
+macro_rules! send {
+    ($attempt:ident, $request:ident, $method:ident, $variant:ident) => {{
+        let Attempt { connection, .. } = &$attempt;
+        let call = $attempt
+            .may_batch
+            .then(|| connection.endpoint.batcher.enter());
+        let mut batched = None;
+        if let Some(call) = call.as_ref().filter(|call| call.is_worth_batching) {
+            let operation = Op::$variant($request.clone());
+            batched = call
+                .send(&connection.transport, operation, $attempt.deadline)
+                .await?;
+        }
+        let response = match batched {
+            Some(OpResult::$variant(response)) => response,
+            Some(_) => {
+                return Err(Status::internal(
+                    "the result is for another kind of operation",
+                ));
+            }
+            None => {
+                let request = $attempt.timed($request);
+                connection.stub().$method(request).await?.into_inner()
+            }
+        };
+        if call.is_some() {
+            connection
+                .endpoint
+                .batcher
+                .observe_response(response.encoded_len());
+        }
+        Ok(response)
+    }};
+}
+
+impl Attempt {
+    pub(crate) async fn get(
+        self,
+        request: proto::GetRequest,
+    ) -> Result<proto::GetResponse, Status> {
+        send!(self, request, get, Get)
+    }
+
+    pub(crate) async fn put(
+        self,
+        request: proto::PutRequest,
+    ) -> Result<proto::PutResponse, Status> {
+        send!(self, request, put, Put)
+    }
+
+    pub(crate) async fn delete(
+        self,
+        request: proto::DeleteRequest,
+    ) -> Result<proto::DeleteResponse, Status> {
+        send!(self, request, delete, Delete)
+    }
+
+    pub(crate) async fn update(
+        self,
+        request: proto::UpdateRequest,
+    ) -> Result<proto::UpdateResponse, Status> {
+        send!(self, request, update, Update)
+    }
+
+    pub(crate) async fn touch(
+        self,
+        request: proto::TouchRequest,
+    ) -> Result<proto::TouchResponse, Status> {
+        let response = self.connection.stub().touch(self.timed(request)).await?;
+        Ok(response.into_inner())
+    }
+
+    fn timed<R>(&self, message: R) -> tonic::Request<R> {
+        let mut request = tonic::Request::new(message);
+        request.set_timeout(self.deadline.saturating_duration_since(Instant::now()));
+        request
+    }
+}
+
+impl std::fmt::Debug for Attempt {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Attempt").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,278 @@
+//! Decides which of the concurrent calls to one endpoint share a Pipeline stream.
+//!
+//! Batching replaces only the transport of a call's first attempt, so timeouts, retries and errors work as they do for
+//! a unary call. `docs/adr/0029-automatic-batching.md` in the Kindred repository explains the limits.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tonic::{Code, Status};
+
+use crate::batcher_stream::{BatchStream, Queued, Waiter, lock};
+use crate::connection::{Authorization, Transport};
+use crate::proto::{self, condition::Test, operation::Op, operation_result, put_request::Expiry};
+use crate::status;
+
+/// The number of calls in flight to an endpoint at which batching starts. With fewer, most messages would carry a
+/// single call, which saves the node nothing.
+pub(crate) const CALLS_MIN: usize = 8;
+
+/// A node stops reading from a stream at 1,024 operations by default. Below that, slow calls can't block later ones.
+pub(crate) const CALLS_MAX: usize = 512;
+
+/// Larger requests and responses would delay the calls behind them, and gain little from batching.
+const REQUEST_BYTES_MAX: usize = 4 * 1024;
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+
+#[derive(Clone, Copy)]
+pub(crate) struct Timing {
+    /// A stream accepts calls only briefly, so it never reaches a proxy's idle timeout or a node's maximum connection
+    /// age, and a load balancer can spread the streams over its nodes.
+    pub(crate) lifetime: Duration,
+    /// Calls are unary while the stream has waited this long for a result. An overloaded node stalls a stream, but
+    /// quickly rejects a unary call, which is then retried on another node.
+    pub(crate) stall: Duration,
+    /// How long calls stay unary after a stream fails, and how long calls that return a value do after a large response.
+    pub(crate) pause: Duration,
+}
+
+const TIMING: Timing = Timing {
+    lifetime: Duration::from_secs(1),
+    stall: Duration::from_millis(100),
+    pause: Duration::from_secs(10),
+};
+
+/// Combines the concurrent calls to one endpoint.
+pub(crate) struct Batcher {
+    authorization: Authorization,
+    /// The number of first attempts in flight, whether or not they are batched.
+    in_flight: AtomicUsize,
+    /// Each batched call holds a permit until the node responds or the stream ends, even if the call is canceled.
+    permits: Arc<Semaphore>,
+    state: Arc<Mutex<State>>,
+    /// The runtime that drives the endpoint's connection also drives its streams. A caller's runtime could stop while
+    /// calls from other runtimes are on the stream.
+    runtime: Handle,
+    /// The tasks that drive the streams. They are aborted when the client is dropped.
+    drivers: Mutex<JoinSet<()>>,
+}
+
+struct State {
+    timing: Timing,
+    support: Support,
+    values_paused_until: Instant,
+    /// The latest stream, which may have stopped accepting calls.
+    stream: Option<Arc<BatchStream>>,
+}
+
+/// Whether the endpoint serves streams. A proxy or a mock may not.
+#[derive(Clone, Copy, PartialEq)]
+enum Support {
+    Unverified { probe_at: Instant },
+    Probing,
+    Verified,
+}
+
+impl Batcher {
+    pub(crate) fn new(authorization: Authorization) -> Self {
+        let now = Instant::now();
+        Self {
+            authorization,
+            in_flight: AtomicUsize::new(0),
+            permits: Arc::new(Semaphore::new(CALLS_MAX)),
+            state: Arc::new(Mutex::new(State {
+                timing: TIMING,
+                support: Support::Unverified { probe_at: now },
+                values_paused_until: now,
+                stream: None,
+            })),
+            runtime: Handle::current(),
+            drivers: Mutex::default(),
+        }
+    }
+
+    /// Counts a call as in flight until the returned value is dropped.
+    pub(crate) fn enter(&self) -> InFlight<'_> {
+        InFlight {
+            batcher: self,
+            is_worth_batching: self.in_flight.fetch_add(1, Ordering::Relaxed) + 1 >= CALLS_MIN,
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_timing(&self, timing: Timing) {
+        lock(&self.state).timing = timing;
+    }
+
+    /// After a large response, keeps the calls that return a value unary for a while.
+    pub(crate) fn observe_response(&self, response_bytes: usize) {
+        if response_bytes > RESPONSE_BYTES_MAX {
+            let mut state = lock(&self.state);
+            state.values_paused_until = Instant::now() + state.timing.pause;
+        }
+    }
+
+    /// Queues a call on the current stream. Drops the call if it must be unary.
+    fn submit(&self, transport: &Transport, mut call: Queued) {
+        // If the token is invalid, the unary call reports the error.
+        let Ok(token) = self.authorization.value() else {
+            return;
+        };
+        let now = Instant::now();
+        let mut state = lock(&self.state);
+        let Timing {
+            lifetime, stall, ..
+        } = state.timing;
+        let is_probe = match state.support {
+            Support::Verified => false,
+            Support::Unverified { probe_at } if probe_at <= now => true,
+            Support::Unverified { .. } | Support::Probing => return,
+        };
+        let stream = if is_probe {
+            state.support = Support::Probing;
+            BatchStream::new(None, token, lifetime)
+        } else {
+            if now < state.values_paused_until && returns_value(&call.operation) {
+                return;
+            }
+            if let Some(stream) = &state.stream {
+                match stream.offer(call, &token, stall) {
+                    Some(declined) => call = declined,
+                    None => return,
+                }
+            }
+            Arc::clone(
+                state
+                    .stream
+                    .insert(BatchStream::new(Some(call), token, lifetime)),
+            )
+        };
+        // A runtime that has shut down drops the driver immediately, and dropping it locks the state.
+        drop(state);
+        let driver = Driver {
+            state: Arc::clone(&self.state),
+            stream,
+            is_probe,
+            ending: Err(Status::unknown("the client's runtime has shut down")),
+        };
+        let mut drivers = lock(&self.drivers);
+        while drivers.try_join_next().is_some() {}
+        drivers.spawn_on(driver.run(transport.clone()), &self.runtime);
+    }
+}
+
+/// A first attempt that is in flight.
+pub(crate) struct InFlight<'a> {
+    batcher: &'a Batcher,
+    pub(crate) is_worth_batching: bool,
+}
+
+impl InFlight<'_> {
+    /// Returns the operation's result, or the status that a unary call would return. Returns `None` if the operation
+    /// was not executed and must be sent as a unary call.
+    pub(crate) async fn send(
+        &self,
+        transport: &Transport,
+        operation: Op,
+        deadline: Instant,
+    ) -> Result<Option<operation_result::Result>, Status> {
+        let bytes = operation.encoded_len();
+        if bytes > REQUEST_BYTES_MAX || !is_decodable(&operation) {
+            return Ok(None);
+        }
+        let Ok(permit) = Arc::clone(&self.batcher.permits).try_acquire_owned() else {
+            return Ok(None);
+        };
+        let (reply, response) = oneshot::channel();
+        let call = Queued {
+            operation,
+            bytes,
+            deadline,
+            waiter: Waiter {
+                reply,
+                _permit: permit,
+            },
+        };
+        self.batcher.submit(transport, call);
+        let Ok(response) = response.await else {
+            return Ok(None);
+        };
+        let proto::OperationResult { status, result, .. } = response?;
+        match status.map(status::of_item) {
+            // The token that opened the stream may have expired, so let the call present its own.
+            Some(status) if status.code() == Code::Unauthenticated => Ok(None),
+            Some(status) if status.code() != Code::Ok => Err(status),
+            _ if result.is_none() => Err(Status::internal("the node returned an empty result")),
+            _ => Ok(result),
+        }
+    }
+}
+
+impl Drop for InFlight<'_> {
+    fn drop(&mut self) {
+        self.batcher.in_flight.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Runs a stream. Dropping the driver completes the stream's calls, even if its task never ran.
+struct Driver {
+    state: Arc<Mutex<State>>,
+    stream: Arc<BatchStream>,
+    is_probe: bool,
+    ending: Result<(), Status>,
+}
+
+impl Driver {
+    async fn run(mut self, transport: Transport) {
+        self.ending = self.stream.run(transport).await;
+    }
+}
+
+impl Drop for Driver {
+    fn drop(&mut self) {
+        let mut state = lock(&self.state);
+        if let Err(status) = &self.ending {
+            let probe_at = Instant::now() + state.timing.pause;
+            state.support = Support::Unverified { probe_at };
+            drop(state);
+            self.stream.fail(status);
+        } else if self.is_probe && state.support == Support::Probing {
+            state.support = Support::Verified;
+        }
+    }
+}
+
+fn returns_value(operation: &Op) -> bool {
+    match operation {
+        Op::Get(_) | Op::Update(_) => true,
+        Op::Put(put) => put.condition.is_some(),
+        Op::Delete(delete) => delete.condition.is_some(),
+        Op::Touch(_) => false,
+    }
+}
+
+/// Returns true if a node can decode the operation's 64-bit integers. If it can't, it fails the whole stream.
+fn is_decodable(operation: &Op) -> bool {
+    let revision = |condition: &Option<proto::Condition>| match condition {
+        Some(proto::Condition {
+            test: Some(Test::Revision(revision)),
+        }) => *revision,
+        _ => 0,
+    };
+    let (revision, seconds) = match operation {
+        Op::Put(put) => match put.expiry {
+            Some(Expiry::Ttl(ttl)) => (revision(&put.condition), ttl.seconds),
+            Some(Expiry::ExpireTime(time)) => (revision(&put.condition), time.seconds),
+            _ => (revision(&put.condition), 0),
+        },
+        Op::Delete(delete) => (revision(&delete.condition), 0),
+        Op::Update(update) => (0, update.ttl.unwrap_or_default().seconds),
+        Op::Get(_) | Op::Touch(_) => (0, 0),
+    };
+    revision.max(seconds.unsigned_abs()) < 1 << 53
+}

@@ -1,0 +1,120 @@
+//! Tests of the default routing among the configured endpoints.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tonic::Status;
+
+use super::node::{Node, Reply};
+use super::{client_of, found};
+use crate::{Client, ClientBuilder, proto};
+
+const LONG: Duration = Duration::from_secs(600);
+
+/// Starts four nodes. All but the first are replicas of every key.
+async fn cluster() -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for _ in 0..4 {
+        nodes.push(Node::start(|_| Reply::Success(found("value"))).await);
+    }
+    advertise(&nodes, &nodes[0].address);
+    nodes
+}
+
+fn advertise(nodes: &[Node], first_address: &str) {
+    let others = nodes[1..].iter().map(|node| node.address.as_str());
+    let placed = std::iter::once(first_address)
+        .chain(others)
+        .map(|address| proto::PlacementNode {
+            id: address.to_owned(),
+            address: address.to_owned(),
+        });
+    let placement = proto::GetPlacementResponse {
+        hash: "xxh64".to_owned(),
+        replication: 3,
+        nodes: placed.collect(),
+        homes: vec![3, 2, 1],
+        ..proto::GetPlacementResponse::default()
+    };
+    for node in nodes {
+        *node.topology.placement.lock().unwrap() = Some(Ok(placement.clone()));
+    }
+}
+
+/// Returns a client that is connected to all nodes but the last.
+async fn connect(nodes: &[Node], options: fn(ClientBuilder) -> ClientBuilder) -> Client {
+    let builder = client_of(&[&nodes[0], &nodes[1], &nodes[2]]).timeout(LONG);
+    let client = options(builder).connect().await.unwrap();
+    assert_eq!(client.inner.endpoints.reachable(LONG).await.len(), 3);
+    client
+}
+
+/// Sends reads, and returns how many of them each node received.
+async fn spread(client: &Client, nodes: &[Node], reads: usize) -> Vec<usize> {
+    let before: Vec<_> = nodes.iter().map(|node| node.received().len()).collect();
+    for _ in 0..reads {
+        _ = client.get("default", "key").await.unwrap();
+    }
+    let after = nodes.iter().map(|node| node.received().len());
+    after
+        .zip(before)
+        .map(|(after, before)| after - before)
+        .collect()
+}
+
+fn fetches(nodes: &[Node]) -> usize {
+    nodes
+        .iter()
+        .map(|node| node.topology.fetches.load(Ordering::Relaxed))
+        .sum()
+}
+
+/// Waits for the background fetch, which holds a reference to the client.
+async fn fetched(client: &Client) {
+    while std::sync::Arc::strong_count(&client.inner) > 1 {
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn reads_alternate_between_the_listed_replicas() {
+    let nodes = cluster().await;
+    let client = connect(&nodes, |builder| builder).await;
+    assert_eq!(spread(&client, &nodes, 255).await, [85, 85, 85, 0]);
+    assert_eq!(fetches(&nodes), 0);
+    spread(&client, &nodes, 1).await;
+    fetched(&client).await;
+    assert_eq!(spread(&client, &nodes, 6).await, [0, 3, 3, 0]);
+}
+
+#[tokio::test]
+async fn an_endpoint_that_may_be_a_load_balancer_keeps_its_share() {
+    let nodes = cluster().await;
+    advertise(&nodes, "127.0.0.1:1");
+    let client = connect(&nodes, |builder| builder).await;
+    spread(&client, &nodes, 256).await;
+    fetched(&client).await;
+    assert_eq!(fetches(&nodes), 1);
+    assert_eq!(spread(&client, &nodes, 6).await, [2, 2, 2, 0]);
+}
+
+#[tokio::test]
+async fn a_failed_fetch_does_not_affect_calls() {
+    let nodes = cluster().await;
+    for node in &nodes {
+        *node.topology.placement.lock().unwrap() = Some(Err(Status::permission_denied("denied")));
+    }
+    let client = connect(&nodes, |builder| builder).await;
+    spread(&client, &nodes, 256).await;
+    fetched(&client).await;
+    assert_eq!(fetches(&nodes), 1);
+    assert_eq!(spread(&client, &nodes, 6).await, [2, 2, 2, 0]);
+}
+
+#[tokio::test]
+async fn turning_direct_routing_off_keeps_round_robin_order() {
+    let nodes = cluster().await;
+    let client = connect(&nodes, |builder| builder.direct_routing(false)).await;
+    assert_eq!(spread(&client, &nodes, 270).await, [90, 90, 90, 0]);
+    assert_eq!(fetches(&nodes), 0);
+}

@@ -1,0 +1,55 @@
+//! The topology service of a fake node.
+
+use std::future::pending;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use tonic::{Request, Response, Status};
+
+use super::node::Responses;
+use crate::proto::{self, topology_service_server::TopologyService};
+
+/// Serves a placement table if the test sets one, and never responds to anything else.
+#[derive(Clone, Default)]
+pub(super) struct Topology {
+    pub(super) placement: Arc<Mutex<Option<Result<proto::GetPlacementResponse, Status>>>>,
+    pub(super) fetches: Arc<AtomicUsize>,
+}
+
+#[tonic::async_trait]
+impl TopologyService for Topology {
+    async fn get_topology(
+        &self,
+        _: Request<proto::GetTopologyRequest>,
+    ) -> Result<Response<proto::GetTopologyResponse>, Status> {
+        pending().await
+    }
+
+    type WatchTopologyStream = Responses<proto::WatchTopologyResponse>;
+
+    async fn watch_topology(
+        &self,
+        _: Request<proto::WatchTopologyRequest>,
+    ) -> Result<Response<Self::WatchTopologyStream>, Status> {
+        pending().await
+    }
+
+    async fn locate(
+        &self,
+        _: Request<proto::LocateRequest>,
+    ) -> Result<Response<proto::LocateResponse>, Status> {
+        pending().await
+    }
+
+    async fn get_placement(
+        &self,
+        _: Request<proto::GetPlacementRequest>,
+    ) -> Result<Response<proto::GetPlacementResponse>, Status> {
+        self.fetches.fetch_add(1, Ordering::Relaxed);
+        let placement = self.placement.lock().unwrap().clone();
+        match placement {
+            Some(placement) => placement.map(Response::new),
+            None => pending().await,
+        }
+    }
+}
