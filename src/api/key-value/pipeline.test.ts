@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
 import {
   type ClientPort,
   type Clients,
@@ -6,13 +6,21 @@ import {
   failureOf,
   startClientPort,
 } from '../../../test/support/grpc/client-port.ts';
+import { systemEnv } from '../../env/system-env.ts';
 import type { OperationResult, PipelineRequest } from '../../gen/kindred/v1/kv.ts';
+import { Pipeline } from './pipeline.ts';
 
 let port: ClientPort;
 let clients: Clients;
+/** How far the node's monotonic clock is ahead of real time. */
+let skippedMs = 0;
 
 beforeEach(async () => {
-  port = await startClientPort({ pipelineOperationsMax: 100, requestsInFlightMax: 150 });
+  skippedMs = 0;
+  const system = systemEnv();
+  const clock = { ...system.clock, monotonicMs: () => system.clock.monotonicMs() + skippedMs };
+  const env = { ...system, clock };
+  port = await startClientPort({ env, pipelineOperationsMax: 100, requestsInFlightMax: 150 });
   clients = clientsOf(port.address);
 });
 
@@ -227,6 +235,75 @@ test('each operation has its own timeout', async () => {
     code: 3,
     detail: { field: 'timeout' },
   });
+});
+
+/** Counts the messages that pipelines read from their streams. */
+function messagesRead(): () => number {
+  const spy = vi.spyOn(Pipeline.prototype, 'message');
+  onTestFinished(() => spy.mockRestore());
+  return () => spy.mock.calls.length;
+}
+
+/** Blocks all operations until the returned function is called. */
+function holdOperations(): () => void {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  port.coordination.before = () => promise;
+  onTestFinished(() => resolve());
+  return resolve;
+}
+
+test.each(['the same', 'a later'])(
+  'a timeout includes the time in the queue, in %s message',
+  async (which) => {
+    const read = messagesRead();
+    const release = holdOperations();
+    const within = (seconds: number) => ({ timeout: { seconds, nanos: 0 } });
+    const running = Array.from({ length: 100 }, (_, i) => put(i));
+    const queued = [
+      { ...put(100), ...within(100) },
+      { ...get(101), ...within(100) },
+      { ...put(102), ...within(3600) },
+      put(103),
+    ];
+    const messages = which === 'the same' ? [[...running, ...queued]] : [running, queued];
+    const feed = new Feed();
+    const responses = collect(feed);
+    for (const operations of messages) feed.push({ operations });
+    await expect.poll(read).toBe(messages.length);
+    skippedMs = 101_000;
+    feed.push({ operations: [{ ...put(104), ...within(100) }] });
+    feed.end();
+    release();
+    await responses.done;
+    expect(responses.results).toHaveLength(105);
+    expect(responses.results.filter(({ status }) => status !== undefined)).toMatchObject([
+      { id: 100, status: { code: 4, detail: { writeOutcome: 1, safeToRetry: true } } },
+      { id: 101, status: { code: 4 } },
+    ]);
+    expect(port.coordination).toMatchObject({ writes: 103, reads: 0 });
+    expect(port.server.requestsInFlight).toBe(0);
+  },
+);
+
+test.each([
+  { limit: 'operations', count: 50, data: 'x', messages: 2 },
+  { limit: 'bytes', count: 1, data: 'x'.repeat(400_000), messages: 3 },
+])('a full stream stops reading when its queue has too many $limit', async ({ count, data, messages }) => {
+  const read = messagesRead();
+  const release = holdOperations();
+  const feed = new Feed();
+  const responses = collect(feed);
+  feed.push({ operations: Array.from({ length: 100 }, (_, i) => put(i)) });
+  for (let i = 1; i <= 6; i++) {
+    feed.push({ operations: Array.from({ length: count }, (_, n) => put(i * 100 + n, `k${i}/${n}`, data)) });
+  }
+  feed.end();
+  await expect.poll(read).toBe(1 + messages);
+  await clients.buckets.getBucket({});
+  expect(read()).toBe(1 + messages);
+  release();
+  await responses.done;
+  expect(responses.results).toHaveLength(100 + 6 * count);
 });
 
 test('a client disconnect cancels operations that have not started', async () => {

@@ -2,8 +2,9 @@
  * A Pipeline stream runs operations concurrently and responds in any order. Clients match results to operations by ID. Results that
  * are ready in the same tick are sent in one message.
  *
- * The stream stops starting operations and reading messages while it has `operationsMax` operations in flight or too many unsent
- * bytes, or while the node is at capacity. HTTP/2 flow control then blocks the client, so at most one message is queued.
+ * The stream stops starting operations while it has `operationsMax` operations in flight or too many unsent bytes, or while the node
+ * is at capacity. Further operations wait in a queue, and that time counts toward their timeouts. The stream keeps reading until the
+ * queue is full, because it can't tell how long an unread message has waited. HTTP/2 flow control then blocks the client.
  */
 
 import type { LimitConfig } from '../../config/config.ts';
@@ -42,6 +43,8 @@ const messageOperationsMax = 1000;
 const messageBytesTarget = 512 * 1024;
 /** A stream starts no new operations while its unsent results exceed this size. */
 const unsentBytesMax = 8 * 1024 * 1024;
+/** A stream stops reading when its queue reaches this size. A client's automatic batching sends less on one stream. */
+const waitingBytesMax = 1024 * 1024;
 /**
  * The maximum number of reads that a stream starts per tick. A byte limit alone wouldn't bound memory, because the size of a value
  * is not known until the value has been loaded.
@@ -52,14 +55,22 @@ const resultBytes = 128;
 
 type Call = DuplexCall<PipelineRequest, PipelineResponse>;
 
+interface WaitingMessage {
+  readonly operations: readonly Operation[];
+  readonly arrivedMs: number;
+  /** The average size of an operation. */
+  readonly operationBytes: number;
+  /** The index of the first operation that has not started. */
+  next: number;
+}
+
 export class Pipeline implements DuplexListener<PipelineRequest> {
   readonly #deps: PipelineDependencies;
   readonly #options: PipelineOptions;
   readonly #call: Call;
-  /** The operations of the last message. Operations from index `#nextWaiting` onward have not started. */
-  #waiting: readonly Operation[] = [];
-  #nextWaiting = 0;
-  /** The average size of a waiting operation. */
+  /** The messages with operations that have not started, oldest first. */
+  #waiting: WaitingMessage[] = [];
+  #waitingOperations = 0;
   #waitingBytes = 0;
   readonly #ids = new RenewedSet<number>();
   #running = 0;
@@ -93,12 +104,12 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       this.#reject(tooLarge('operations', bytes, batchBytesMax));
       return;
     }
-    // A message can still arrive after reading has paused, so append its operations to any that are still waiting.
-    const left = this.#waiting.length - this.#nextWaiting;
-    this.#waiting = left > 0 ? [...this.#waiting.slice(this.#nextWaiting), ...operations] : operations;
-    this.#nextWaiting = 0;
-    this.#waitingBytes = Math.ceil((left * this.#waitingBytes + bytes) / this.#waiting.length);
-    this.#advance();
+    const arrivedMs = this.#deps.env.clock.monotonicMs();
+    const operationBytes = Math.ceil(bytes / operations.length);
+    this.#waiting.push({ operations, arrivedMs, operationBytes, next: 0 });
+    this.#waitingOperations += operations.length;
+    this.#waitingBytes += operations.length * operationBytes;
+    this.#advance(arrivedMs);
   }
 
   halfClosed(): void {
@@ -109,7 +120,6 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
   cancelled(): void {
     this.#ended = true;
     this.#waiting = [];
-    this.#nextWaiting = 0;
     this.#dropResults();
   }
 
@@ -124,22 +134,28 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     this.#endIfDone();
   }
 
-  /** Starts as many operations as capacity allows. Reads the next message only when no operation is waiting. */
-  #advance(): void {
+  /** Starts as many operations as capacity allows. Reads the clock at most once, and only if the caller hasn't. */
+  #advance(knownMs?: number): void {
+    let nowMs = knownMs;
     // During shutdown, skip the capacity checks, because the waiting operations will only be rejected.
-    while (!this.#ended && this.#nextWaiting < this.#waiting.length && (this.#shutdown || this.#hasRoom())) {
-      const operation = this.#waiting[this.#nextWaiting] as Operation;
+    while (!this.#ended && this.#waiting.length > 0 && (this.#shutdown || this.#hasRoom())) {
+      const message = this.#waiting[0] as WaitingMessage;
+      const operation = message.operations[message.next] as Operation;
       const isRead = this.#deps.operations.isRead(operation.op);
       if (isRead && !this.#shutdown && !this.#mayRead()) break;
-      const bytes = this.#waitingBytes + (isRead ? this.#deps.admission.expectedResponseBytes : 0);
+      const bytes = message.operationBytes + (isRead ? this.#deps.admission.expectedResponseBytes : 0);
       if (!this.#shutdown && !this.#deps.admission.enter(bytes)) {
         this.#awaitRoom();
         break;
       }
-      this.#nextWaiting++;
-      this.#start(operation, bytes, isRead);
+      if (++message.next === message.operations.length) this.#waiting.shift();
+      this.#waitingOperations--;
+      this.#waitingBytes -= message.operationBytes;
+      nowMs ??= this.#deps.env.clock.monotonicMs();
+      this.#start(operation, bytes, isRead, message.arrivedMs, nowMs);
     }
-    const full = this.#nextWaiting < this.#waiting.length || !this.#hasRoom();
+    const full =
+      this.#waitingOperations >= this.#options.operationsMax || this.#waitingBytes >= waitingBytesMax;
     if (this.#ended || full === this.#paused) return;
     this.#paused = full;
     if (full) this.#call.pause();
@@ -176,7 +192,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     });
   }
 
-  #start(operation: Operation, bytes: number, isRead: boolean): void {
+  #start(operation: Operation, bytes: number, isRead: boolean, arrivedMs: number, nowMs: number): void {
     const { operations, admission } = this.#deps;
     const { id } = operation;
     if (this.#shutdown) {
@@ -191,7 +207,10 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     }
     let how: Circumstances;
     try {
-      how = this.#circumstances(operation);
+      how = this.#circumstances(operation, arrivedMs, nowMs);
+      if (how.deadlineMs <= nowMs) {
+        throw new OperationError({ kind: 'expired', outcome: isRead ? 'not-a-write' : 'not-applied' });
+      }
     } catch (error) {
       admission.leave(bytes);
       this.#push(this.#rejected(operation, failureOf(error)));
@@ -213,14 +232,15 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     });
   }
 
-  #circumstances(operation: Operation): Circumstances {
+  /** Waiting uses up the client's timeout, but not the server's default or maximum timeout, which only limit the work. */
+  #circumstances(operation: Operation, arrivedMs: number, nowMs: number): Circumstances {
     const { timeout } = operation;
     let leftMs = Number.POSITIVE_INFINITY;
     if (timeout !== undefined) {
       leftMs = microsOfDuration(timeout, 'timeout') / 1000;
       if (leftMs <= 0) throw invalid('timeout', 'must be greater than zero');
     }
-    const deadlineMs = this.#deps.env.clock.monotonicMs() + workMs(leftMs, this.#options);
+    const deadlineMs = nowMs + workMs(leftMs - (nowMs - arrivedMs), this.#options);
     return { ...fromClient(this.#call, ''), deadlineMs: Math.min(deadlineMs, this.#call.deadlineMs) };
   }
 
@@ -263,7 +283,7 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
 
   #endIfDone(): void {
     if (this.#ended || this.#running > 0 || this.#results.length > 0) return;
-    if (this.#nextWaiting < this.#waiting.length) return;
+    if (this.#waiting.length > 0) return;
     if (this.#halfClosed) {
       this.#ended = true;
       this.#call.end();
