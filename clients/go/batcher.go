@@ -31,8 +31,11 @@ const (
 	// Larger requests and responses would delay the calls behind them, and gain little from batching.
 	batchedRequestBytesMax  = 4 << 10
 	batchedResponseBytesMax = 64 << 10
-	// batchingPause is how long calls stay unary after a stream fails, and how long reads do after a large response.
+	// batchingPause is how long calls stay unary after a stream fails or a response is large.
 	batchingPause = 10 * time.Second
+	// batchingStall is how long batched calls may go without any result before new calls are unary. An overloaded node
+	// makes a stream wait, but rejects a unary RPC quickly, so the client can retry it on another node.
+	batchingStall = 100 * time.Millisecond
 )
 
 // errSendAlone means that a call was not executed, and that the caller must send it as a unary RPC.
@@ -42,20 +45,24 @@ var errSendAlone = errors.New("kindred: the call was not batched")
 type batcher struct {
 	kv      kindredv1.KeyValueServiceClient
 	options *options
+	now     func() time.Time
 	// inFlight counts first attempts, whether or not they are batched.
 	inFlight atomic.Int32
 
 	// mu also guards the state of the batcher's streams and their calls.
 	mu sync.Mutex
 	// verified is true if the endpoint has served a stream, and no stream has failed since.
-	verified         bool
-	probing          bool
-	pausedUntil      time.Time
+	verified    bool
+	probing     bool
+	pausedUntil time.Time
+	// readsPausedUntil applies to the calls that can return a value.
 	readsPausedUntil time.Time
 	// stream accepts new calls. It is nil until a call needs it.
 	stream *batchStream
 	// pending counts the calls on all streams, including abandoned calls that the node may still be executing.
 	pending int
+	// progressAt is when a result last arrived, or when a call was added while none was pending.
+	progressAt time.Time
 }
 
 // submit adds a call to the current stream. It returns nil if the call must be sent alone.
@@ -68,7 +75,7 @@ func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *batchedC
 	if err != nil {
 		return nil // The unary RPC reports the error.
 	}
-	token, now := b.options.currentToken(), time.Now()
+	token, now := b.options.currentToken(), b.now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.verified {
@@ -78,17 +85,25 @@ func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *batchedC
 		}
 		return nil
 	}
-	if b.pending >= batchedCallsMax || op.GetGet() != nil && now.Before(b.readsPausedUntil) {
+	if b.pending == 0 {
+		b.progressAt = now
+	}
+	stalled := now.Sub(b.progressAt) > batchingStall
+	if stalled || b.pending >= batchedCallsMax || returnsValue(op) && now.Before(b.readsPausedUntil) {
 		return nil
 	}
+	if b.stream != nil {
+		// The stream's timer may be late, for example after the process was paused.
+		b.stream.retireIfOld(now)
+	}
 	if b.stream == nil {
-		b.stream = newBatchStream(b, token)
+		b.stream = newBatchStream(b, token, now)
 	}
 	if b.stream.token != token {
 		return nil
 	}
 	deadline, _ := ctx.Deadline()
-	call := &batchedCall{encoded: encoded, deadline: deadline, done: make(chan struct{})}
+	call := &batchedCall{stream: b.stream, encoded: encoded, deadline: deadline, done: make(chan struct{})}
 	b.stream.add(call)
 	return call
 }
@@ -114,7 +129,7 @@ func (b *batcher) probe() {
 
 // pause stops batching until a later probe succeeds. The caller must hold b.mu.
 func (b *batcher) pause() {
-	b.verified, b.pausedUntil = false, time.Now().Add(batchingPause)
+	b.verified, b.pausedUntil = false, b.now().Add(batchingPause)
 }
 
 // wait returns the result of a call, or the same error that a unary RPC would return.
@@ -122,10 +137,9 @@ func (b *batcher) wait(ctx context.Context, call *batchedCall) (result *kindredv
 	select {
 	case <-call.done:
 	case <-ctx.Done():
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		call.abandoned = true
-		return nil, call.sent, status.FromContextError(ctx.Err()).Err()
+		if abandoned, sent := call.abandon(); abandoned {
+			return nil, sent, status.FromContextError(ctx.Err()).Err()
+		}
 	}
 	failed := call.result.GetStatus()
 	switch code := codes.Code(failed.GetCode()); {
@@ -149,12 +163,31 @@ type batchingClient struct {
 
 // send returns errSendAlone if the call is not batched.
 func (c *batchingClient) send(ctx context.Context, op *kindredv1.Operation) (result *kindredv1.OperationResult, err error) {
-	call := c.batcher.submit(ctx, op)
+	b := c.batcher
+	if !decodable(op) {
+		return nil, errSendAlone
+	}
+	call := b.submit(ctx, op)
 	if call == nil {
 		return nil, errSendAlone
 	}
-	result, c.sent, err = c.batcher.wait(ctx, call)
+	result, c.sent, err = b.wait(ctx, call)
+	if err == nil && !resultMatches(op, result) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.pause()
+		return nil, status.Error(codes.Internal, "the pipeline returned a result that doesn't match the operation")
+	}
 	return result, err
+}
+
+// observe keeps the calls that can return a value unary for a while if this value is large.
+func (c *batchingClient) observe(value proto.Message) {
+	if b := c.batcher; proto.Size(value) > batchedResponseBytesMax {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.readsPausedUntil = b.now().Add(batchingPause)
+	}
 }
 
 func (c *batchingClient) Get(ctx context.Context, r *kindredv1.GetRequest, opts ...grpc.CallOption) (*kindredv1.GetResponse, error) {
@@ -163,44 +196,58 @@ func (c *batchingClient) Get(ctx context.Context, r *kindredv1.GetRequest, opts 
 	if errors.Is(err, errSendAlone) {
 		response, err = c.KeyValueServiceClient.Get(ctx, r, opts...)
 	}
-	if proto.Size(response) > batchedResponseBytesMax {
-		c.batcher.mu.Lock()
-		defer c.batcher.mu.Unlock()
-		c.batcher.readsPausedUntil = time.Now().Add(batchingPause)
-	}
+	c.observe(response)
 	return response, err
 }
 
 func (c *batchingClient) Put(ctx context.Context, r *kindredv1.PutRequest, opts ...grpc.CallOption) (*kindredv1.PutResponse, error) {
-	if decodable(r.GetCondition().GetRevision(), r.GetExpireTime().GetSeconds()) {
-		result, err := c.send(ctx, &kindredv1.Operation{Op: &kindredv1.Operation_Put{Put: r}})
-		if !errors.Is(err, errSendAlone) {
-			return result.GetPut(), err
-		}
+	result, err := c.send(ctx, &kindredv1.Operation{Op: &kindredv1.Operation_Put{Put: r}})
+	response := result.GetPut()
+	if errors.Is(err, errSendAlone) {
+		response, err = c.KeyValueServiceClient.Put(ctx, r, opts...)
 	}
-	return c.KeyValueServiceClient.Put(ctx, r, opts...)
+	c.observe(response.GetCurrent())
+	return response, err
 }
 
 func (c *batchingClient) Delete(ctx context.Context, r *kindredv1.DeleteRequest, opts ...grpc.CallOption) (*kindredv1.DeleteResponse, error) {
-	if decodable(r.GetCondition().GetRevision(), 0) {
-		result, err := c.send(ctx, &kindredv1.Operation{Op: &kindredv1.Operation_Delete{Delete: r}})
-		if !errors.Is(err, errSendAlone) {
-			return result.GetDelete(), err
-		}
+	result, err := c.send(ctx, &kindredv1.Operation{Op: &kindredv1.Operation_Delete{Delete: r}})
+	response := result.GetDelete()
+	if errors.Is(err, errSendAlone) {
+		response, err = c.KeyValueServiceClient.Delete(ctx, r, opts...)
 	}
-	return c.KeyValueServiceClient.Delete(ctx, r, opts...)
+	c.observe(response.GetCurrent())
+	return response, err
 }
 
 func (c *batchingClient) Update(ctx context.Context, r *kindredv1.UpdateRequest, opts ...grpc.CallOption) (*kindredv1.UpdateResponse, error) {
 	result, err := c.send(ctx, &kindredv1.Operation{Op: &kindredv1.Operation_Update{Update: r}})
+	response := result.GetUpdate()
 	if errors.Is(err, errSendAlone) {
-		return c.KeyValueServiceClient.Update(ctx, r, opts...)
+		response, err = c.KeyValueServiceClient.Update(ctx, r, opts...)
 	}
-	return result.GetUpdate(), err
+	c.observe(response.GetValue())
+	return response, err
+}
+
+// returnsValue reports whether an operation's result can contain the key's value, and can therefore be large.
+func returnsValue(op *kindredv1.Operation) bool {
+	return op.GetGet() != nil || op.GetUpdate() != nil || op.GetPut().GetReturnCurrent() || op.GetDelete().GetReturnCurrent()
+}
+
+// resultMatches reports whether a result has the type of its operation. Any other result would look like an empty
+// response, which means a successful write or an absent key.
+func resultMatches(op *kindredv1.Operation, result *kindredv1.OperationResult) bool {
+	return op.GetGet() != nil && result.GetGet() != nil ||
+		op.GetPut() != nil && result.GetPut() != nil ||
+		op.GetDelete() != nil && result.GetDelete() != nil ||
+		op.GetUpdate() != nil && result.GetUpdate() != nil
 }
 
 // decodable reports whether a node can decode a request's 64-bit integers. If it can't, it fails the whole stream.
-func decodable(revision uint64, seconds int64) bool {
+func decodable(op *kindredv1.Operation) bool {
 	const limit = 1 << 53
+	revision := max(op.GetPut().GetCondition().GetRevision(), op.GetDelete().GetCondition().GetRevision())
+	seconds := op.GetPut().GetExpireTime().GetSeconds()
 	return revision < limit && -limit < seconds && seconds < limit
 }

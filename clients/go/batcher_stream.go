@@ -28,6 +28,7 @@ const (
 
 // A batchedCall is one attempt on a batchStream.
 type batchedCall struct {
+	stream *batchStream
 	// encoded is the call's Operation message, without an ID or a timeout.
 	encoded  []byte
 	deadline time.Time
@@ -41,11 +42,29 @@ type batchedCall struct {
 	err    error
 }
 
+// abandon gives up on the call, unless it has already finished. It also reports whether the call was sent.
+func (call *batchedCall) abandon() (abandoned, sent bool) {
+	s := call.stream
+	s.batcher.mu.Lock()
+	defer s.batcher.mu.Unlock()
+	select {
+	case <-call.done:
+		return false, call.sent
+	default:
+	}
+	call.abandoned = true
+	s.awaited--
+	s.cancelIfAbandoned()
+	return true, call.sent
+}
+
 // A batchStream is one short-lived Pipeline stream on an endpoint's main channel. Unlike an opStream, it doesn't time
 // out or retry its calls, because each call has a goroutine that does. batcher.mu guards its mutable fields.
 type batchStream struct {
-	batcher *batcher
-	token   string
+	batcher  *batcher
+	token    string
+	openedAt time.Time
+	cancel   context.CancelFunc
 	// wake signals the writer that calls were queued or that the stream was retired.
 	wake chan struct{}
 
@@ -53,19 +72,29 @@ type batchStream struct {
 	sent   map[uint64]*batchedCall
 	lastID uint64
 	bytes  int
+	// awaited counts the calls that are neither finished nor abandoned.
+	awaited int
+	// canceled is true if the client ended the stream, which is not a failure of the endpoint.
+	canceled bool
 }
 
 type clientStream = grpc.BidiStreamingClient[kindredv1.PipelineRequest, kindredv1.PipelineResponse]
 
-func newBatchStream(b *batcher, token string) *batchStream {
-	s := &batchStream{batcher: b, token: token, wake: make(chan struct{}, 1), sent: make(map[uint64]*batchedCall)}
-	go s.run()
+func newBatchStream(b *batcher, token string, now time.Time) *batchStream {
+	// Every call times out before this deadline, which bounds the node's work even if a cancellation doesn't reach it.
+	ctx, cancel := context.WithDeadline(context.Background(), time.Now().Add(b.options.timeout).Add(2*batchStreamLifetime))
+	s := &batchStream{
+		batcher: b, token: token, openedAt: now, cancel: cancel,
+		wake: make(chan struct{}, 1), sent: make(map[uint64]*batchedCall),
+	}
+	go s.run(context.WithValue(ctx, fixedToken{}, token))
 	return s
 }
 
 // add queues a call. The caller must hold batcher.mu.
 func (s *batchStream) add(call *batchedCall) {
 	s.batcher.pending++
+	s.awaited++
 	s.queue = append(s.queue, call)
 	if s.bytes += len(call.encoded) + batchedCallOverhead; s.bytes >= batchStreamBytesMax {
 		s.retire()
@@ -79,6 +108,23 @@ func (s *batchStream) retire() {
 	if s.batcher.stream == s {
 		s.batcher.stream = nil
 		s.signal()
+		s.cancelIfAbandoned()
+	}
+}
+
+// retireIfOld retires the stream if its lifetime is over. The caller must hold batcher.mu.
+func (s *batchStream) retireIfOld(now time.Time) {
+	if now.Sub(s.openedAt) >= batchStreamLifetime {
+		s.retire()
+	}
+}
+
+// cancelIfAbandoned cancels a retired stream that has only abandoned calls left. The node then drops the calls that it
+// hasn't started, and they stop counting toward batchedCallsMax. The caller must hold batcher.mu.
+func (s *batchStream) cancelIfAbandoned() {
+	if s.batcher.stream != s && s.awaited == 0 && len(s.sent)+len(s.queue) > 0 {
+		s.canceled = true
+		s.cancel()
 	}
 }
 
@@ -89,15 +135,13 @@ func (s *batchStream) signal() {
 	}
 }
 
-func (s *batchStream) run() {
+func (s *batchStream) run(ctx context.Context) {
 	b := s.batcher
-	// Every call times out before this deadline, which only releases a stream to a node that has stopped responding.
-	ctx, cancel := context.WithDeadline(context.Background(), time.Now().Add(b.options.timeout).Add(2*batchStreamLifetime))
-	defer cancel()
+	defer s.cancel()
 	lifetime := time.AfterFunc(batchStreamLifetime, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		s.retire()
+		s.retireIfOld(b.now())
 	})
 	defer lifetime.Stop()
 	stream, err := b.kv.Pipeline(ctx)
@@ -165,18 +209,25 @@ func (s *batchStream) read(stream clientStream) error {
 			return err
 		}
 		b.mu.Lock()
+		if len(response.GetResults()) > 0 {
+			b.progressAt = b.now()
+		}
 		for _, result := range response.GetResults() {
 			if call := s.sent[result.GetId()]; call != nil {
 				delete(s.sent, result.GetId())
 				s.finish(call, result, nil)
 			}
 		}
+		s.cancelIfAbandoned()
 		b.mu.Unlock()
 	}
 }
 
 func (s *batchStream) finish(call *batchedCall, result *kindredv1.OperationResult, err error) {
 	s.batcher.pending--
+	if !call.abandoned {
+		s.awaited--
+	}
 	call.result, call.err = result, err
 	close(call.done)
 }
@@ -186,7 +237,7 @@ func (s *batchStream) end(err error) {
 	b := s.batcher
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !errors.Is(err, io.EOF) || b.stream == s || len(s.sent) > 0 {
+	if !s.canceled && (!errors.Is(err, io.EOF) || b.stream == s || len(s.sent) > 0) {
 		b.pause()
 	}
 	s.retire()

@@ -22,7 +22,8 @@ import (
 )
 
 // A batchingNode records the operations on its streams. The key selects the response: "hang" gets none, "reject" fails,
-// "large" returns a large value, "break" and "drain" end the stream, and any other key is returned as the context.
+// "large" returns a large value, "break" and "drain" end the stream, "empty" and "mismatch" return invalid results, and
+// any other key is returned as the context.
 type batchingNode struct {
 	*fakeNode
 	streamsOpen, streamBytesMax atomic.Int64
@@ -69,6 +70,9 @@ func (n *batchingNode) serve(stream pipelineStream) error {
 				result.Status = &kindredv1.ItemStatus{Code: int32(codes.AlreadyExists), Detail: notApplied(ReasonKeyExists)}
 			case key == "expired":
 				result.Status = &kindredv1.ItemStatus{Code: int32(codes.Unauthenticated), Detail: notApplied(ReasonUnspecified)}
+			case key == "empty":
+			case key == "mismatch":
+				result.Result = &kindredv1.OperationResult_Touch{Touch: new(kindredv1.TouchResponse)}
 			case key == "large":
 				result.Result = &kindredv1.OperationResult_Get{Get: found(key, strings.Repeat("x", batchedResponseBytesMax))}
 			case op.GetGet() != nil:
@@ -89,12 +93,23 @@ func (n *batchingNode) batched() []*kindredv1.Operation {
 }
 
 // busyClient returns a client that behaves as if other calls were in flight, so it batches every call that it can.
+// The batcher's clock moves only when the test calls advance.
 func busyClient(t *testing.T, n *fakeNode, opts ...Option) (*Client, *batcher) {
 	c := dialNodes(t, []*fakeNode{n}, opts...)
 	b := c.endpoints.all[0].batcher
+	start := time.Now()
+	b.now = func() time.Time { return start }
 	b.inFlight.Add(batchingCallsMin)
 	b.probe()
 	return c, b
+}
+
+// advance moves a batcher's clock forward. No call may be starting concurrently.
+func (b *batcher) advance(d time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := b.now().Add(d)
+	b.now = func() time.Time { return now }
 }
 
 func mustPut(ctx context.Context, t *testing.T, c *Client, key string, size int, opts ...PutOption) {
@@ -197,7 +212,7 @@ func TestBatchingRequiresAnEndpointThatServesStreams(t *testing.T) {
 
 func TestBatchingSendsSomeCallsAlone(t *testing.T) {
 	n := startBatchingNode(t)
-	c, _ := busyClient(t, n.fakeNode)
+	c, b := busyClient(t, n.fakeNode)
 	mustPut(metadata.AppendToOutgoingContext(t.Context(), "traceparent", "1"), t, c, "metadata", 1)
 	mustPut(t.Context(), t, c, "large value", batchedRequestBytesMax)
 	mustPut(t.Context(), t, c, "undecodable time", 1, WithExpireTime(time.Unix(1<<60, 0)))
@@ -211,6 +226,10 @@ func TestBatchingSendsSomeCallsAlone(t *testing.T) {
 	}
 	if got := n.batched(); len(got) != 1 || got[0].GetGet() == nil {
 		t.Errorf("only the first get should be batched, but got %v", got)
+	}
+	b.advance(batchingPause)
+	if _, err := c.Get(t.Context(), "b", "after the pause"); err != nil || len(n.batched()) != 2 {
+		t.Errorf("the get after the pause was not batched, or failed with %v", err)
 	}
 }
 
@@ -241,7 +260,7 @@ func TestBatchingStaysBelowTheBodyLimitOfNginx(t *testing.T) {
 	for range puts {
 		mustPut(t.Context(), t, c, "k", 4000)
 	}
-	if got, bytes := len(n.batched()), n.streamBytesMax.Load(); got != puts || bytes > 600_000 {
+	if got, bytes := len(n.batched()), n.streamBytesMax.Load(); got != puts || bytes < 500_000 || bytes > 600_000 {
 		t.Errorf("%d of %d puts were batched, and the largest stream had %d bytes", got, puts, bytes)
 	}
 }
@@ -249,7 +268,7 @@ func TestBatchingStaysBelowTheBodyLimitOfNginx(t *testing.T) {
 func TestBatchingNeverSendsACallWithAnotherToken(t *testing.T) {
 	n := startBatchingNode(t)
 	_, b := busyClient(t, n.fakeNode)
-	b.stream = &batchStream{batcher: b, token: "old"}
+	b.stream = &batchStream{batcher: b, token: "old", openedAt: b.now()}
 	if b.submit(t.Context(), new(kindredv1.Operation)) != nil {
 		t.Error("the call was added to a stream with another token")
 	}

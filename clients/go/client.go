@@ -332,8 +332,15 @@ func (o *options) dialOptions() []grpc.DialOption {
 
 type bearerToken func() string
 
-func (t bearerToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
-	return map[string]string{"authorization": "Bearer " + t()}, nil
+// fixedToken is the context key for a token that an RPC must send instead of the current one.
+type fixedToken struct{}
+
+func (t bearerToken) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+	token, fixed := ctx.Value(fixedToken{}).(string)
+	if !fixed {
+		token = t()
+	}
+	return map[string]string{"authorization": "Bearer " + token}, nil
 }
 
 func (bearerToken) RequireTransportSecurity() bool { return true }

@@ -1,6 +1,7 @@
 package kindred_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,7 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
+
 	kindred "github.com/kindred-db/kindred/clients/go"
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
 // keyOf returns a key that is unique to this test run.
@@ -200,9 +204,47 @@ func TestClusterDefaultLevelsSkipLinearizableBuckets(t *testing.T) {
 	}
 }
 
+// A resultRecorder records the kinds of results that arrive on a Pipeline stream.
+type resultRecorder struct {
+	grpc.ClientStream
+	kinds *sync.Map
+}
+
+func (r resultRecorder) RecvMsg(message any) error {
+	err := r.ClientStream.RecvMsg(message)
+	response, _ := message.(*kindredv1.PipelineResponse)
+	for _, result := range response.GetResults() {
+		r.kinds.Store(fmt.Sprintf("%T", result.GetResult()), true)
+	}
+	return err
+}
+
 // The callers are numerous enough to be batched, and every fourth one sends a request that the node rejects.
 func TestClusterConcurrentCallsKeepTheirOwnResults(t *testing.T) {
-	client, ctx, prefix := dial(t, kindred.WithTimeout(time.Minute)), t.Context(), keyOf(t)
+	var kinds sync.Map
+	record := func(
+		ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+	) (grpc.ClientStream, error) {
+		stream, err := open(ctx, desc, conn, method, opts...)
+		return resultRecorder{stream, &kinds}, err
+	}
+	client := dial(t, kindred.WithTimeout(time.Minute), kindred.WithBatching(true),
+		kindred.WithDialOptions(grpc.WithStreamInterceptor(record)))
+	// Timing decides which calls are batched, so repeat until a get, a put, a delete, an update and a failure have been.
+	for deadline, seen := time.Now().Add(2*time.Minute), 0; seen < 5 && !t.Failed(); {
+		if time.Now().After(deadline) {
+			t.Fatalf("only %d of 5 kinds of results were batched", seen)
+		}
+		callConcurrently(t, client)
+		seen = 0
+		for range kinds.Range {
+			seen++
+		}
+	}
+}
+
+func callConcurrently(t *testing.T, client *kindred.Client) {
+	ctx, prefix := t.Context(), keyOf(t)
 	var callers sync.WaitGroup
 	for caller := range 64 {
 		callers.Go(func() {

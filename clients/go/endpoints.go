@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
@@ -37,7 +38,7 @@ func dial(address string, o *options) (*endpoint, error) {
 	e := &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
 	if o.batches() {
-		e.batcher = &batcher{kv: e.kv, options: o}
+		e.batcher = &batcher{kv: e.kv, options: o, now: time.Now}
 	}
 	return e, nil
 }

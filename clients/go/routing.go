@@ -55,8 +55,8 @@ func (c *Client) Homes(ctx context.Context, bucket, key string) ([]string, error
 // refreshInterval is the minimum time between placement requests for a bucket.
 const refreshInterval = time.Second
 
-// Without WithDirectRouting, routing is only an optimization. The client looks up a placement once in this many requests
-// that lack one, so a short-lived program never does. After a failed lookup, it waits for failedLookupPause.
+// Without WithDirectRouting, routing is only an optimization. The client looks up a bucket's placement once in this many
+// requests to the bucket, so a short-lived program never does. After a failed lookup, it waits for failedLookupPause.
 const (
 	requestsPerLookup = 256
 	failedLookupPause = time.Minute
@@ -70,7 +70,7 @@ type routing struct {
 	client *Client
 	// listedOnly restricts routing to the configured endpoints.
 	listedOnly bool
-	misses     atomic.Uint32
+	misses     sync.Map // *atomic.Uint32 by bucket
 
 	mu        sync.Mutex
 	fetches   map[string]*placementFetch // By bucket.
@@ -118,7 +118,7 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 	bucket := key.bucketName()
 	loaded, ok := r.known.Load(bucket)
 	if !ok {
-		if !r.listedOnly || r.misses.Add(1)%requestsPerLookup == 0 {
+		if !r.listedOnly || r.countMiss(bucket)%requestsPerLookup == 0 {
 			r.refresh(bucket)
 		}
 		return nil
@@ -136,6 +136,15 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 		}
 	}
 	return nil
+}
+
+// countMiss counts a request to a bucket whose placement is not known, and returns the bucket's total.
+func (r *routing) countMiss(bucket string) uint32 {
+	misses, ok := r.misses.Load(bucket)
+	if !ok {
+		misses, _ = r.misses.LoadOrStore(bucket, new(atomic.Uint32))
+	}
+	return misses.(*atomic.Uint32).Add(1)
 }
 
 // listedReplica picks among the configured endpoints that are reachable replicas of the key, in round-robin order so

@@ -63,3 +63,17 @@ func TestDefaultRoutingUsesOnlyListedNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestDefaultRoutingLooksUpEveryBusyBucket(t *testing.T) {
+	nodes := []*fakeNode{startNode(t, func(*fakeNode) {}), startNode(t, func(*fakeNode) {})}
+	r := dialNodes(t, nodes).routing
+	for range requestsPerLookup {
+		r.replica(Key{Bucket: "odd"}, nil)
+		r.replica(Key{Bucket: "even"}, nil)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.fetches["odd"] == nil || r.fetches["even"] == nil {
+		t.Errorf("the client looked up only %v", r.fetches)
+	}
+}
