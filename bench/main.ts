@@ -68,10 +68,11 @@ measuring(
     const unmatched = rows?.find((text) => chosenRows(clients, [text]).length === 0);
     if (unmatched !== undefined)
       command.error(`error: no workload of the chosen clients matches --rows "${unmatched}"`);
-    const { rounds, windowMs } = timesOf(flags, { seconds: 3, warmUpMs: 0, rounds: 3 });
+    const { rounds, windowMs, warmUpMs } = timesOf(flags, { seconds: 3, warmUpMs: 10_000, rounds: 3 });
     const keys = flags.keys ?? (flags.quick === true ? 20_000 : 1_000_000);
     const options = { clients, buckets, rows, keys, nodes, variants, settings, rounds };
-    return withSession(flags, (session) => runHeadline(session, { ...options, seconds: windowMs / 1000 }));
+    const times = { seconds: windowMs / 1000, warmUpSeconds: warmUpMs / 1000 };
+    return withSession(flags, (session) => runHeadline(session, { ...options, ...times }));
   });
 
 interface HeadlineFlags
@@ -325,11 +326,12 @@ common(
   .option('--nodes <count>', 'number of nodes', count(50), 1)
   .option('--rounds <count>', 'number of rounds to take the median of', count(100), 1)
   .option('--seconds <number>', 'length of each measurement window', seconds, 8)
-  .option('--quick', 'skip the warm-up, for a rough result')
+  .option('--go-only', 'measure only gets and puts through the Go client', false)
+  .option('--quick', 'skip the long warm-up, for a rough result')
   .action((flags: SessionOptions & ScaleOptions) => {
-    const { keys, fewKeys, nodes, rounds, reuse } = flags;
+    const { keys, fewKeys, nodes, rounds, reuse, goOnly } = flags;
     return withSession(flags, (session) =>
-      runScale(session, { keys, fewKeys, nodes, rounds, seconds: flags.seconds, reuse }),
+      runScale(session, { keys, fewKeys, nodes, rounds, seconds: flags.seconds, reuse, goOnly }),
     );
   });
 

@@ -2,7 +2,7 @@
 
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type CommandLine, install, type Language } from '../real-clients/install.ts';
+import { type CommandLine, install, type Language, languages } from '../real-clients/install.ts';
 import {
   drawKeys,
   type Figures,
@@ -34,6 +34,8 @@ export interface HeadlineOptions {
   readonly nodes: number;
   readonly rounds: number;
   readonly seconds: number;
+  /** The length of the warm-up of each bucket. */
+  readonly warmUpSeconds: number;
   /** Also measures the Go client with direct routing and with a shared pipeline. */
   readonly variants: boolean;
   /** Kindred's settings, as `name=value`. */
@@ -50,6 +52,8 @@ interface Side {
 const etcdSide: Side = { name: 'etcd', store: 'etcd', bucket: '' };
 const buckets = [{ name: 'lww', conflict_policy: 'last-write-wins' }, { name: 'siblings' }];
 const coldSeconds = 5;
+/** A restarted member loads every Raft entry since its last snapshot, so etcd takes frequent snapshots during the fill. */
+const etcdFillFlags = ['--snapshot-count=500'];
 
 /** Returns exit code 1 if a call failed. A missed target doesn't change the exit code, because it depends on the machine. */
 export async function runHeadline(session: Session, options: HeadlineOptions): Promise<number> {
@@ -69,7 +73,7 @@ export async function runHeadline(session: Session, options: HeadlineOptions): P
   const heading =
     `Kindred on ${nodes} nodes${settings.map((each) => `, ${each}`).join('')}` +
     `${etcd === undefined ? '' : `; etcd ${etcd} on 3 members`}; ${whole(keys)} keys; ` +
-    `medians of ${rounds} rounds of ${seconds} s; CPU time per call`;
+    `medians of ${rounds} rounds of ${seconds} s; CPU time per call; peak memory`;
   say(`\n${heading}\n\n${textLine()}`);
   using comparison = new Comparison(session, options, commands);
   const lines: Line[] = [];
@@ -108,9 +112,14 @@ class Comparison {
     const { callers, perSecond, putPercent, valueBytes, distribution, isCold } = workload;
     const seconds = isCold ? coldSeconds : this.#options.seconds;
     const runs = this.#sides(client).map((side) => ({ side, rounds: [] as Figures[] }));
-    if (!isCold) for (const { side } of runs) await this.#program(client, side);
+    if (!isCold) {
+      // Fill both stores first, so that neither sits idle for long after its warm-up.
+      for (const { side } of runs) await this.#filled(side);
+      for (const { side } of runs) await this.#program(this.#fastestClient(), side);
+      for (const { side } of runs) await this.#program(client, side);
+    }
     for (let round = 0; round < this.#options.rounds; round++) {
-      // A store may still be compacting while the next one is measured, so alternate the order.
+      // The machine's speed drifts, so alternate the order.
       for (const { side, rounds } of round % 2 === 0 ? runs : runs.toReversed()) {
         // Each job gets new keys, so that it doesn't find those of the previous job in a cache.
         const keysPath = drawKeys(this.#session.directory, distribution, { keys, seconds });
@@ -130,7 +139,10 @@ class Comparison {
       store: side.name,
       median,
       rounds,
-      timesEtcd: side === etcdSide || etcd === undefined ? undefined : median.perSecond / etcd.perSecond,
+      timesEtcd:
+        side === etcdSide || etcd === undefined || perSecond > 0
+          ? undefined
+          : median.perSecond / etcd.perSecond,
       verdicts: side.store === 'kindred' && nodes === 3 ? verdicts(row, median, etcd) : [],
     }));
   }
@@ -150,10 +162,21 @@ class Comparison {
     return this.#session.versions.etcd === undefined ? sides : [...sides, etcdSide];
   }
 
-  #start(side: Side, directory: string): Promise<Cluster> {
-    if (side === etcdSide) return startEtcd({ directory });
+  #fastestClient(): Language {
+    return languages.find((client) => this.#commands.has(client)) as Language;
+  }
+
+  #start(side: Side, directory: string, etcdFlags: readonly string[] = []): Promise<Cluster> {
+    if (side === etcdSide) return startEtcd({ directory, flags: etcdFlags });
     const { nodes, settings } = this.#options;
-    return startKindred({ directory, engine: this.#session.engine, nodes, buckets, settings });
+    return startKindred({
+      directory,
+      engine: this.#session.engine,
+      nodes,
+      buckets,
+      settings,
+      keepsPorts: true,
+    });
   }
 
   async #runCold(client: Language, side: Side, job: Job): Promise<Figures> {
@@ -169,7 +192,7 @@ class Comparison {
     return figures;
   }
 
-  /** Returns a connected program that has run one unmeasured window of gets and puts. */
+  /** Returns a connected program that has warmed up. The fastest client also warms up the servers, for the same time on both stores. */
   async #program(client: Language, side: Side): Promise<LoadProgram> {
     const name = `${client} ${side.store}`;
     const known = this.#programs.get(name);
@@ -177,31 +200,32 @@ class Comparison {
     const cluster = await this.#filled(side);
     const program = new LoadProgram(this.#commands.get(client) as CommandLine, side.store, cluster);
     this.#programs.set(name, program);
-    const { seconds } = this.#options;
-    const { failures, firstError } = await program.run({
-      bucket: side.bucket,
-      keysPath: drawKeys(this.#session.directory, 'uniform', this.#options),
-      callers: 64,
-      perSecond: 0,
-      putPercent: 50,
-      valueBytes: storedValueBytes,
-      seconds,
-    });
-    if (failures > 0)
-      notify(`${name}: ${failures} calls failed during the warm-up; the first: ${firstError}`);
+    const { keys, seconds, warmUpSeconds, buckets: names } = this.#options;
+    const { directory } = this.#session;
+    if (client === this.#fastestClient() && (side.store === 'kindred' || side === etcdSide)) {
+      for (const bucket of names) await program.warmUp(directory, { bucket, keys, seconds: warmUpSeconds });
+    } else await program.warmUp(directory, { bucket: side.bucket, keys, seconds });
     return program;
   }
 
+  /** Restarts the cluster after the fill, so that it doesn't keep the memory that the fill made it allocate. */
   #filled(side: Side): Promise<Cluster> {
     const target = side === etcdSide ? 'etcd' : 'kindred';
     const { keys } = this.#options;
+    const directory = join(this.#session.directory, target);
     return this.#session.own(target, async () => {
-      const cluster = await this.#start(side, join(this.#session.directory, target));
+      const cluster = await this.#session.own(`${target} fill`, () =>
+        this.#start(side, directory, etcdFillFlags),
+      );
       for (const bucket of side === etcdSide ? [''] : this.#options.buckets) {
         notify(`writing ${whole(keys)} keys to ${target} ${bucket}`.trimEnd());
         await fill(cluster, { target, keys, valueBytes: storedValueBytes, bucket, acceptsAnyLevel: true });
       }
-      return cluster;
+      // The memory engine would lose its data in a restart.
+      if (target === 'kindred' && this.#session.engine === 'memory') return cluster;
+      notify(`restarting ${target}`);
+      await this.#session.stop(`${target} fill`);
+      return this.#start(side, directory);
     });
   }
 }

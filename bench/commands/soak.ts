@@ -1,16 +1,17 @@
 /** `bench soak` checks that three nodes stay within a memory budget under a long mixed load, and measures what the budget costs. */
 
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { type MemorySample, peak, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { install, type Language } from '../real-clients/install.ts';
 import {
-  drawKeys,
   type Figures,
   LoadProgram,
   medianFigures,
   storedValueBytes,
+  uniformJob,
 } from '../real-clients/load-program.ts';
 import { percent, whole } from '../report/format.ts';
+import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
@@ -24,17 +25,10 @@ export interface SoakOptions {
   readonly client: Language;
 }
 
-/** One node's memory at one time. */
-export interface MemorySample {
-  readonly minute: number;
-  readonly anonymousMiB: number;
-  readonly residentMiB: number;
-}
-
-const sampleMs = 250;
 const sliceSecondsMax = 10;
-/** The nodes with the default budget run this many slices before the soak and again after it. */
-const baselineSlicesMax = 6;
+/** The nodes with the default budget run one slice of half the length after this many slices of the limited nodes. */
+const slicesPerBaseline = 9;
+const idleSecondsMax = 3;
 const rateShareMin = 0.7;
 /** Memory is flat if its trend over the last two thirds of the run adds at most this share of the budget. */
 const growthShareMax = 0.05;
@@ -59,30 +53,28 @@ export async function runSoak(session: Session, options: SoakOptions): Promise<n
 
   const slices = Math.ceil((minutes * 60) / sliceSecondsMax);
   const seconds = (minutes * 60) / slices;
-  const run = async (name: string, cluster: Cluster, count: number): Promise<Figures[]> => {
-    using program = new LoadProgram(installation.command, 'kindred', cluster);
-    const job = { bucket: 'default', callers: 64, perSecond: 0, putPercent: 50, seconds };
-    const all: Figures[] = [];
-    while (all.length < count) {
-      const keysPath = drawKeys(session.directory, 'uniform', { keys, seconds });
-      const figures = await program.run({ ...job, keysPath, valueBytes: storedValueBytes });
-      all.push(figures);
-      notify(
-        `${name}, ${all.length} of ${count}: ${whole(figures.perSecond)}/s, ${whole(figures.nodeMiB)} MiB`,
-      );
-    }
-    return all;
+  const uniform = { bucket: 'default', keys };
+  using limitedProgram = new LoadProgram(installation.command, 'kindred', limited);
+  using baselineProgram = new LoadProgram(installation.command, 'kindred', baseline);
+  const runSlice = async (name: string, program: LoadProgram, length: number): Promise<Figures> => {
+    // The slices form one continuous load, so there is no wait for compaction between them.
+    const figures = await program.run(uniformJob(session.directory, { ...uniform, seconds: length }), 0);
+    notify(`${name}: ${whole(figures.perSecond)}/s, ${whole(figures.nodeMiB)} MiB`);
+    return figures;
   };
-  const runBaseline = (): Promise<Figures[]> =>
-    run('default budget', baseline, Math.min(slices, baselineSlicesMax));
-  const before = await runBaseline();
-  const [own, samples] = await withMemory(limited, run(`${budgetMiB} MiB`, limited, slices));
-  return conclude(session, options, {
-    own,
-    usual: [...before, ...(await runBaseline())],
-    samples,
-    whileFilling,
-  });
+  const own: Figures[] = [];
+  const usual: Figures[] = [];
+  const runSlices = async (): Promise<void> => {
+    for (let slice = 1; slice <= slices; slice++) {
+      own.push(await runSlice(`${budgetMiB} MiB, ${slice} of ${slices}`, limitedProgram, seconds));
+      if (slice % slicesPerBaseline !== 0 && slice < slices) continue;
+      await untilIdle(limited, idleSecondsMax);
+      usual.push(await runSlice('default budget', baselineProgram, seconds / 2));
+    }
+  };
+  await baselineProgram.warmUp(session.directory, { ...uniform, seconds: 2 * seconds });
+  const [, samples] = await withMemory(limited, runSlices());
+  return conclude(session, options, { own, usual, samples, whileFilling });
 }
 
 interface Measured {
@@ -126,50 +118,49 @@ async function conclude(session: Session, options: SoakOptions, measured: Measur
     if (figures.failures > 0)
       say(`${name}: ${figures.failures} calls FAILED; the first: ${figures.firstError}`);
   }
-  const rateShare = own.perSecond / usual.perSecond;
+  const { rateShare, lateRateShare } = rateShares(measured.own, measured.usual);
   const slopeMax = (growthShareMax * budgetMiB) / ((minutes * 2) / 3);
   const targets = {
     [`anonymous memory at most ${budgetMiB} MiB`]: nodes.every(({ peakMiB }) => peakMiB <= budgetMiB),
+    [`anonymous memory at most ${budgetMiB} MiB during the fill`]: nodes.every(
+      ({ fillPeakMiB }) => fillPeakMiB <= budgetMiB,
+    ),
     [`growth at most ${slopeMax.toFixed(2)} MiB/minute`]: nodes.every(
       ({ slopeMiBPerMinute }) => slopeMiBPerMinute <= slopeMax,
     ),
     [`at least ${percent(rateShareMin)} of the default budget's rate (${percent(rateShare)})`]:
       rateShare >= rateShareMin,
+    [`at least ${percent(rateShareMin)} of that rate in the last third (${percent(lateRateShare)})`]:
+      lateRateShare >= rateShareMin,
   };
   for (const [target, isMet] of Object.entries(targets)) say(`${target}: ${isMet ? 'met' : 'MISSED'}`);
-  await session.keepResults('soak', { options, nodes, rateShare, own: measured.own, usual: measured.usual });
+  await session.keepResults('soak', {
+    options,
+    nodes,
+    rateShare,
+    lateRateShare,
+    own: measured.own,
+    usual: measured.usual,
+  });
   return own.failures + usual.failures === 0 && Object.values(targets).every(Boolean) ? 0 : 1;
 }
 
-/** Samples each node's memory until `work` ends. Rejects if a node exits. */
-async function withMemory<Result>(
-  cluster: Cluster,
-  work: Promise<Result>,
-): Promise<[Result, MemorySample[][]]> {
-  const samples = cluster.processes.map((): MemorySample[] => []);
-  const startMs = performance.now();
-  let hasEnded = false;
-  const end = (): void => {
-    hasEnded = true;
-  };
-  work.then(end, end);
-  while (!hasEnded) {
-    const minute = (performance.now() - startMs) / 60_000;
-    for (const [index, server] of cluster.processes.entries()) {
-      const { ownBytes = Number.NaN, residentBytes = Number.NaN } = server.memory() ?? {};
-      samples[index]?.push({
-        minute,
-        anonymousMiB: ownBytes / 2 ** 20,
-        residentMiB: residentBytes / 2 ** 20,
-      });
-    }
-    await sleep(sampleMs);
-  }
-  return [await work, samples];
-}
+type Rate = Pick<Figures, 'perSecond'>;
 
-function peak(samples: readonly MemorySample[], figure: keyof MemorySample): number {
-  return samples.reduce((most, sample) => Math.max(most, sample[figure]), 0);
+/**
+ * Divides the median rate of each group of slices by the rate of the baseline slice that follows it, which cancels any drift in the
+ * machine's speed. Returns the median of these ratios over the whole run and over its last third.
+ */
+export function rateShares(
+  own: readonly Rate[],
+  usual: readonly Rate[],
+): { readonly rateShare: number; readonly lateRateShare: number } {
+  const shares = usual.map((baseline, index) => {
+    const group = own.slice(index * slicesPerBaseline, (index + 1) * slicesPerBaseline);
+    return median(group.map(({ perSecond }) => perSecond)) / baseline.perSecond;
+  });
+  const late = shares.slice(Math.floor((shares.length * 2) / 3));
+  return { rateShare: median(shares), lateRateShare: median(late) };
 }
 
 /** Returns the least-squares slope of anonymous memory over the last two thirds of the samples, in MiB per minute. */

@@ -6,7 +6,9 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { keyChooser } from '../load/key-chooser.ts';
 import { keyName } from '../load/request-template.ts';
+import { peak, totalCpuMicros, untilIdle, withMemory } from '../profiling/server-usage.ts';
 import { median } from '../report/median.ts';
+import { notify } from '../session.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import type { CommandLine } from './install.ts';
@@ -22,10 +24,10 @@ export interface Figures {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** The CPU time of all nodes per call. */
+  /** The CPU time of all nodes per call, including the background work that follows the job. */
   readonly serverMicros: number;
   readonly clientMicros: number;
-  /** The anonymous memory of the largest node at the end of the job. */
+  /** The peak anonymous memory of the largest node during the job. */
   readonly nodeMiB: number;
   readonly failures: number;
   readonly firstError: string;
@@ -63,20 +65,31 @@ export class LoadProgram {
     this.#lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
   }
 
-  /** Rejects if the program or a server exits, or if the job hangs. Failed calls are reported in the result. */
-  async run(job: Job): Promise<Figures> {
-    const { processes } = this.#cluster;
-    const serverCpu = (): number =>
-      processes.reduce((sum, each) => sum + (each.cpuMicros() ?? Number.NaN), 0);
-    const cpuBefore = serverCpu();
-    const { calls, seconds, cpuMicros, ...rest } = await this.#send({ ...job, keyPrefix });
+  /**
+   * Runs the job, and then waits until the servers are nearly idle, so that deferred work such as compaction is charged to this job
+   * and doesn't slow down the next one. Rejects if the program or a server exits, or if the job hangs. Failed calls are reported in
+   * the result.
+   */
+  async run(job: Job, idleSecondsMax = 3): Promise<Figures> {
+    const cluster = this.#cluster;
+    const cpuBefore = totalCpuMicros(cluster);
+    const [result, samples] = await withMemory(cluster, this.#send({ ...job, keyPrefix }));
+    await untilIdle(cluster, idleSecondsMax);
+    const { calls, seconds, cpuMicros, ...rest } = result;
     return {
       ...rest,
       perSecond: calls / seconds,
-      serverMicros: (serverCpu() - cpuBefore) / calls,
+      serverMicros: (totalCpuMicros(cluster) - cpuBefore) / calls,
       clientMicros: cpuMicros / calls,
-      nodeMiB: Math.max(...processes.map((each) => each.memory()?.ownBytes ?? Number.NaN)) / 2 ** 20,
+      nodeMiB: peak(samples.flat(), 'anonymousMiB'),
     };
+  }
+
+  /** Runs one unmeasured job of gets and puts. */
+  async warmUp(directory: string, load: UniformLoad): Promise<void> {
+    const { failures, firstError } = await this.run(uniformJob(directory, load));
+    if (failures > 0)
+      notify(`${this.#name}: ${failures} calls failed during the warm-up; the first: ${firstError}`);
   }
 
   [Symbol.dispose](): void {
@@ -115,7 +128,20 @@ export function drawKeys(
   return path;
 }
 
-/** Takes the median of each figure separately, and adds up the failures. */
+export interface UniformLoad extends Pick<Job, 'bucket' | 'seconds'> {
+  readonly keys: number;
+  /** Defaults to 50. */
+  readonly putPercent?: number;
+}
+
+/** Returns a job for 64 callers, with a new sequence of uniformly chosen keys. */
+export function uniformJob(directory: string, load: UniformLoad): Job {
+  const { bucket, seconds, putPercent = 50 } = load;
+  const keysPath = drawKeys(directory, 'uniform', load);
+  return { bucket, seconds, putPercent, keysPath, callers: 64, perSecond: 0, valueBytes: storedValueBytes };
+}
+
+/** Takes the maximum of the memory and the median of each other figure, and adds up the failures. */
 export function medianFigures(rounds: readonly Figures[]): Figures {
   const of = (name: Exclude<keyof Figures, 'firstError'>): number => median(rounds.map((each) => each[name]));
   return {
@@ -124,7 +150,7 @@ export function medianFigures(rounds: readonly Figures[]): Figures {
     p99Ms: of('p99Ms'),
     serverMicros: of('serverMicros'),
     clientMicros: of('clientMicros'),
-    nodeMiB: of('nodeMiB'),
+    nodeMiB: Math.max(...rounds.map(({ nodeMiB }) => nodeMiB)),
     failures: rounds.reduce((sum, { failures }) => sum + failures, 0),
     firstError: rounds.find(({ failures }) => failures > 0)?.firstError ?? '',
   };

@@ -12,7 +12,7 @@ export interface Line {
   readonly store: string;
   readonly median: Figures;
   readonly rounds: readonly Figures[];
-  /** Kindred's median rate divided by etcd's. */
+  /** Kindred's median rate divided by etcd's. A workload with a fixed rate has no ratio. */
   readonly timesEtcd: number | undefined;
   readonly verdicts: readonly Verdict[];
 }

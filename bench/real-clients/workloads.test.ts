@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Language } from './install.ts';
-import type { Figures } from './load-program.ts';
+import { type Figures, medianFigures } from './load-program.ts';
 import { chosenRows, type Row, verdicts } from './workloads.ts';
 
 const etcd: Figures = {
@@ -29,6 +29,12 @@ test.each<[Language, string, Partial<Figures>, string[]]>([
   const all = verdicts(chosenRows([client], [name])[0] as Row, { ...etcd, ...own }, etcd);
   expect(all).not.toEqual([]);
   expect(all.filter(({ isMet }) => !isMet).map(({ target }) => target)).toEqual(missed);
+});
+
+test('one round over the memory target misses it', () => {
+  const row = chosenRows(['go'], ['put x512'])[0] as Row;
+  const own = medianFigures([etcd, { ...etcd, nodeMiB: 301 }, etcd]);
+  expect(verdicts(row, own, etcd)).toEqual([{ target: '300 MiB', isMet: false }]);
 });
 
 test('checks only the memory target without etcd', () => {

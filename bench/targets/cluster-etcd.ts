@@ -1,7 +1,8 @@
 /** Three etcd members on loopback, as in Debian's etcd-server package: one Raft group that fsyncs before acknowledging. */
 
 import { execFile } from 'node:child_process';
-import { mkdir } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { freePorts } from '../../tools/free-ports.ts';
@@ -26,11 +27,22 @@ export async function etcdVersion(): Promise<string | undefined> {
   }
 }
 
-/** Starts the members and waits until each has a leader. Data and logs go to `directory`. */
-export async function startEtcd(options: { readonly directory: string }): Promise<Cluster> {
-  const { directory } = options;
+export interface EtcdOptions {
+  /** The directory for data and logs. If it holds an earlier cluster, the members restart on their previous ports. */
+  readonly directory: string;
+  /** Additional command-line flags. */
+  readonly flags?: readonly string[];
+}
+
+/** Starts the members and waits until each has a leader. */
+export async function startEtcd(options: EtcdOptions): Promise<Cluster> {
+  const { directory, flags = [] } = options;
   await mkdir(directory, { recursive: true });
-  const ports = await freePorts(members.length * 2);
+  const portsPath = join(directory, 'ports.json');
+  const ports: readonly number[] = existsSync(portsPath)
+    ? JSON.parse(await readFile(portsPath, 'utf8'))
+    : await freePorts(members.length * 2);
+  await writeFile(portsPath, JSON.stringify(ports));
   const all = members.map((id, index) => ({
     id,
     client: `http://${host}:${ports[index * 2]}`,
@@ -55,6 +67,7 @@ export async function startEtcd(options: { readonly directory: string }): Promis
           `--election-timeout=${electionMs}`,
           '--logger=zap',
           '--log-level=error',
+          ...flags,
         ],
         logPath: join(directory, `${id}.log`),
         ipc: false,
