@@ -2,6 +2,7 @@
 
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
+import type { Op } from './batcher-stream.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import {
   AttemptFailed,
@@ -52,6 +53,8 @@ export interface Operation<Result> {
    * several parts, such as batches, provide this function.
    */
   readonly isUncertain?: () => boolean;
+  /** Lets the first attempt share a stream with other calls. `read` converts the response to `op`. */
+  readonly batchable?: { readonly op: Op; read(response: unknown, progress: Progress): Result } | undefined;
   /** Makes one attempt. */
   send(endpoint: Endpoint, call: StubCall, progress: Progress): Promise<Result>;
 }
@@ -130,7 +133,7 @@ export class Attempts {
     budget: RetryBudget,
     last: Endpoint | undefined,
   ): Promise<Chosen> {
-    if (budget.signal.aborted) return { kind: 'failed', failure: budget.failure(notSent) };
+    if (budget.isExpired) return { kind: 'failed', failure: budget.failure(notSent) };
     const { preferred } = operation;
     if (last === undefined && preferred !== undefined) {
       const isConnected =
@@ -153,16 +156,29 @@ export class Attempts {
   ): Promise<Succeeded<Result> | Failed> {
     if (chosen.kind === 'failed') return chosen;
     const { endpoint } = chosen;
+    const batchable = progress.attempt === 1 ? operation.batchable : undefined;
+    if (batchable !== undefined) endpoint.batcher.inFlight += 1;
     let call: StubCall | undefined;
     try {
-      call = this.call(budget.signal, budget.remainingMs);
+      let metadata = this.#metadata();
+      const batched = batchable && endpoint.batcher.submit(batchable.op, metadata['authorization'], budget);
+      if (batchable !== undefined && batched !== undefined) {
+        const outcome = await batched;
+        if (outcome?.kind === 'failed') return outcome;
+        if (outcome !== undefined)
+          return { kind: 'succeeded', value: batchable.read(outcome.value, progress) };
+        metadata = this.#metadata();
+      }
+      call = new StubCall(metadata, budget.signal, budget.remainingMs);
       return { kind: 'succeeded', value: await operation.send(endpoint, call, progress) };
     } catch (error) {
       // An error that the server sent just before the deadline is more informative than the timeout.
-      if (budget.signal.aborted && !(error instanceof ClientError)) {
+      if (budget.isExpired && !(error instanceof ClientError)) {
         return { kind: 'failed', failure: budget.failure({ isSent: true, endpoint: endpoint.address }) };
       }
       return { kind: 'failed', failure: failureOfCall(error, call?.trailer, endpoint.address) };
+    } finally {
+      if (batchable !== undefined) endpoint.batcher.inFlight -= 1;
     }
   }
 }

@@ -129,6 +129,7 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
         isObject(value) && !types.isMap(value) && Object.values(value).every(callback.accepts),
     },
     directRouting: boolean,
+    batching: boolean,
   },
   call,
   get: { ...read, ...call },

@@ -1,7 +1,8 @@
-import { Attempts, type Progress, type StubCall } from './attempts.ts';
+import { Attempts } from './attempts.ts';
 import type { BatchKey, Mutation } from './batch.ts';
 import { batchGet, batchWrite } from './batch-calls.ts';
 import type { Batch, BatchStream } from './batch-results.ts';
+import { isGrpcInstrumented } from './batcher.ts';
 import { Bucket, type BucketOptions } from './bucket.ts';
 import { checkOptions, described, optionsProblem, type Shape, shapes } from './check-options.ts';
 import { type CompareOptions, type CompareResult, type Condition, compareResultOf } from './condition.ts';
@@ -16,13 +17,14 @@ import {
   SharedSet,
 } from './data-types.ts';
 import { deletePrefix } from './delete-prefix.ts';
-import { type Endpoint, Endpoints, type TlsOptions } from './endpoints.ts';
+import { Endpoints, type TlsOptions } from './endpoints.ts';
 import { type BucketSettings, ensureBucket } from './ensure-bucket.ts';
 import { settingsFromEnvironment } from './environment.ts';
 import { InvalidArgument } from './error.ts';
 import { prepared, throwIfClosed } from './failure.ts';
 import type { FoundKey } from './found-key.ts';
 import { bucketOf } from './group.ts';
+import { KeyCalls } from './key-calls.ts';
 import { LinearizableBuckets } from './linearizable-buckets.ts';
 import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import type {
@@ -39,7 +41,7 @@ import type {
   WriteOptions,
 } from './options.ts';
 import { Pipeline, type PipelineOptions } from './pipeline.ts';
-import { asSent, newRequestId, Requests } from './requests.ts';
+import { newRequestId, Requests } from './requests.ts';
 import type { Resolver } from './resolver.ts';
 import {
   type GetResult,
@@ -99,13 +101,20 @@ export interface ClientOptions {
   readonly resolvers?: Readonly<Record<string, Resolver>> | undefined;
   /**
    * Sends each request straight to a replica of its key, which saves a network hop. The client then also connects to the node
-   * addresses in the cluster's configuration. Default: false.
+   * addresses in the cluster's configuration. By default, the client connects only to its endpoints, and a busy client prefers those
+   * that are replicas of the key. With `false`, it always uses its endpoints in round-robin order.
    */
   readonly directRouting?: boolean | undefined;
+  /**
+   * Lets concurrent gets, puts, deletes and CRDT updates share a stream to each node, which saves CPU time on both sides. No call
+   * waits for a batch to fill, and each call keeps its own timeout, retries and error. Default: true, except for calls with
+   * `attempts: 1`, or if a library such as OpenTelemetry instruments gRPC.
+   */
+  readonly batching?: boolean | undefined;
 }
 
 /**
- * A client for a Kindred cluster. It connects on first use and sends requests to its endpoints round-robin. Every method can throw
+ * A client for a Kindred cluster. It connects on first use and spreads requests over its endpoints. Every method can throw
  * {@link KindredError}. To address a key group, pass `bucket/group` as the bucket. Close the client when you are done, or declare
  * it with `using`.
  */
@@ -115,7 +124,7 @@ export class Client {
   readonly #requests: Requests;
   readonly #streamCalls: StreamCalls;
   readonly #routing: Routing;
-  readonly #isRoutedDirectly: boolean;
+  readonly #keyCalls: KeyCalls;
   readonly #resolvers: ReadonlyMap<string, Resolver>;
 
   /**
@@ -149,8 +158,15 @@ export class Client {
       requests: this.#requests,
       watchQueue: new StartQueue(),
     };
-    this.#routing = new Routing(this.#endpoints, this.#attempts);
-    this.#isRoutedDirectly = options.directRouting ?? false;
+    // Instrumentation would miss the batched calls, and would record the placement lookups.
+    const isInstrumented = isGrpcInstrumented();
+    const {
+      directRouting = isInstrumented ? false : undefined,
+      batching = isInstrumented ? false : undefined,
+    } = options;
+    const mode = directRouting === undefined ? 'listed' : directRouting ? 'direct' : 'round-robin';
+    this.#routing = new Routing(this.#endpoints, this.#attempts, mode);
+    this.#keyCalls = new KeyCalls({ ...this.#streamCalls, routing: this.#routing }, batching);
     this.#resolvers = new Map(Object.entries(options.resolvers ?? {}));
   }
 
@@ -191,14 +207,7 @@ export class Client {
   async get(bucket: string, key: Key, options: GetOptions = {}): Promise<GetResult> {
     checkOptions(options, shapes.get, false);
     const build = () => this.#requests.get(bucket, key, options);
-    const result = await this.#run(
-      bucket,
-      key,
-      undefined,
-      options,
-      build,
-      async (request, { keyValue }, call) => getResultOf(await keyValue.get(request, call)),
-    );
+    const result = await this.#keyCalls.run('get', bucket, key, undefined, options, build, getResultOf);
     this.#routing.seen(bucket, result.report.topologyEpoch);
     return result;
   }
@@ -207,15 +216,7 @@ export class Client {
   async put(bucket: string, key: Key, value: ValueLike, options: PutOptions = {}): Promise<WriteResult> {
     const requestId = checkedRequestId(options, shapes.put);
     const build = () => this.#requests.put(bucket, key, value, options, requestId);
-    const result = await this.#run(
-      bucket,
-      key,
-      requestId,
-      options,
-      build,
-      async (request, { keyValue }, call, progress) =>
-        writeResultOf(await keyValue.put(asSent(request, progress), call)),
-    );
+    const result = await this.#keyCalls.run('put', bucket, key, requestId, options, build, writeResultOf);
     this.#routing.seen(bucket, result.report.topologyEpoch);
     return result;
   }
@@ -224,9 +225,7 @@ export class Client {
   async delete(bucket: string, key: Key, options: DeleteOptions = {}): Promise<WriteResult> {
     const requestId = checkedRequestId(options, shapes.delete);
     const build = () => this.#requests.delete(bucket, key, options, requestId);
-    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
-      writeResultOf(await keyValue.delete(asSent(request, progress), call)),
-    );
+    return this.#keyCalls.run('delete', bucket, key, requestId, options, build, writeResultOf);
   }
 
   /** Atomically stores a value if the condition is true. Requires a bucket with `conflict_policy: linearizable`. */
@@ -239,8 +238,8 @@ export class Client {
   ): Promise<CompareResult> {
     const requestId = checkedRequestId(options, shapes.compareAndSet);
     const build = () => this.#requests.compareAndSet(bucket, key, condition, value, options, requestId);
-    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
-      compareResultOf(await keyValue.put(asSent(request, progress), call), condition, progress),
+    return this.#keyCalls.run('put', bucket, key, requestId, options, build, (response, progress) =>
+      compareResultOf(response, condition, progress),
     );
   }
 
@@ -265,8 +264,8 @@ export class Client {
   ): Promise<CompareResult> {
     const requestId = checkedRequestId(options, shapes.compareAndDelete);
     const build = () => this.#requests.compareAndDelete(bucket, key, condition, options, requestId);
-    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
-      compareResultOf(await keyValue.delete(asSent(request, progress), call), condition, progress),
+    return this.#keyCalls.run('delete', bucket, key, requestId, options, build, (response, progress) =>
+      compareResultOf(response, condition, progress),
     );
   }
 
@@ -283,9 +282,7 @@ export class Client {
   async touch(bucket: string, key: Key, options: TouchOptions): Promise<TouchResult> {
     const requestId = checkedRequestId(options, shapes.touch);
     const build = () => this.#requests.touch(bucket, key, options, requestId);
-    return this.#run(bucket, key, requestId, options, build, async (request, { keyValue }, call, progress) =>
-      touchResultOf(await keyValue.touch(asSent(request, progress), call)),
-    );
+    return this.#keyCalls.run('touch', bucket, key, requestId, options, build, touchResultOf);
   }
 
   /** Reports whether the write with this request ID was applied. `options` specifies how many replicas to query. */
@@ -297,8 +294,14 @@ export class Client {
   ): Promise<WriteOutcomeResult> {
     checkOptions(options, shapes.get, false);
     const build = () => this.#requests.writeOutcome(bucket, key, requestId, options);
-    return this.#run(bucket, key, undefined, options, build, async (request, { keyValue }, call) =>
-      writeOutcomeResultOf(await keyValue.getWriteOutcome(request, call)),
+    return this.#keyCalls.run(
+      'getWriteOutcome',
+      bucket,
+      key,
+      undefined,
+      options,
+      build,
+      writeOutcomeResultOf,
     );
   }
 
@@ -374,7 +377,7 @@ export class Client {
 
   /** Creates a pipeline, which multiplexes many operations over a few streams for high throughput. */
   pipeline(options: PipelineOptions = {}): Pipeline {
-    const routing = this.#isRoutedDirectly ? this.#routing : undefined;
+    const routing = this.#routing.mode === 'direct' ? this.#routing : undefined;
     return new Pipeline({ ...this.#streamCalls, routing }, options);
   }
 
@@ -473,50 +476,13 @@ export class Client {
       update: async (changes) => {
         const requestId = newRequestId();
         const build = () => this.#requests.update(bucket, key, changes, options, requestId);
-        return this.#run(
-          bucket,
-          key,
-          requestId,
-          options,
-          build,
-          async (request, { keyValue }, call, { attempt }) => {
-            const sent = { ...request, options: { ...request.options, retry: attempt > 1 } };
-            return await keyValue.update(sent, call);
-          },
-        );
+        return this.#keyCalls.run('update', bucket, key, requestId, options, build, (response) => response);
       },
       read: async () => {
         const build = () => this.#requests.get(bucket, key, options.read ?? {});
-        return this.#run(bucket, key, undefined, options, build, async (request, { keyValue }, call) =>
-          mergedValueOf(await keyValue.get(request, call)),
-        );
+        return this.#keyCalls.run('get', bucket, key, undefined, options, build, mergedValueOf);
       },
     };
-  }
-
-  #run<Request, Result>(
-    bucket: string,
-    key: Key,
-    requestId: Uint8Array | undefined,
-    options: CallOptions,
-    build: () => Request,
-    send: (request: Request, endpoint: Endpoint, call: StubCall, progress: Progress) => Promise<Result>,
-  ): Promise<Result> {
-    const isWrite = requestId !== undefined;
-    return this.#requests.linearizable.retried(bucket, () => {
-      const request = prepared(isWrite, build);
-      throwIfClosed(this.#endpoints, requestId);
-      const preferred = this.#isRoutedDirectly ? this.#routing.preferred(bucket, key) : undefined;
-      return this.#attempts.run(
-        {
-          isWrite,
-          requestId,
-          preferred,
-          send: (endpoint, call, progress) => send(request, endpoint, call, progress),
-        },
-        options,
-      );
-    });
   }
 }
 

@@ -7,6 +7,7 @@ import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClientFactory } from 'nice-grpc';
+import { Batcher } from './batcher.ts';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
@@ -39,6 +40,7 @@ export class Endpoint {
   /** Use these connections for long-lived streams, instead of the stubs above. */
   readonly streams: StreamConnections;
   readonly channel: Channel;
+  readonly batcher: Batcher;
   readonly #onChange: () => void;
   /** The time at which a caller first started waiting for the current connection attempt. */
   #connectingSinceMs: number | undefined;
@@ -65,6 +67,7 @@ export class Endpoint {
     };
     this.channel = createChannel(address, credentials, channelOptions);
     this.streams = new StreamConnections(() => createChannel(address, credentials, channelOptions));
+    this.batcher = new Batcher(address, this.channel);
     const factory = createClientFactory();
     this.keyValue = factory.create(KeyValueServiceDefinition, this.channel);
     this.topology = factory.create(TopologyServiceDefinition, this.channel);
@@ -109,6 +112,7 @@ export class Endpoint {
   }
 
   close(): void {
+    this.batcher.close();
     this.channel.close();
     this.streams.close();
   }

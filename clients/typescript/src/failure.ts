@@ -305,7 +305,7 @@ function withAdvice(message: string): string {
 
 /** The messages that grpc-js reports for a call that never had a connection. */
 const NEVER_SENT = /^(No connection established|Name resolution failed|Channel closed before call started)/;
-const DETAILS_TRAILER = 'grpc-status-details-bin';
+export const DETAILS_TRAILER = 'grpc-status-details-bin';
 /** The message that grpc-js reports when the caller cancels a call. */
 const CANCELLED_BY_CALLER = 'Cancelled on client';
 const ERROR_DETAIL_TYPE = 'type.googleapis.com/kindred.v1.ErrorDetail';

@@ -216,8 +216,17 @@ export function itemRequestId(batchId: Uint8Array, place: number): Uint8Array {
 
 const REQUEST_ID_BYTES = 16;
 
+/** Random bytes for request IDs. Filling the whole pool costs about as much as generating one ID. */
+const randomPool = new Uint8Array(256 * REQUEST_ID_BYTES);
+let randomUsed = randomPool.length;
+
 export function newRequestId(): Uint8Array {
-  return randomFillSync(new Uint8Array(REQUEST_ID_BYTES));
+  if (randomUsed === randomPool.length) {
+    randomFillSync(randomPool);
+    randomUsed = 0;
+  }
+  randomUsed += REQUEST_ID_BYTES;
+  return randomPool.slice(randomUsed - REQUEST_ID_BYTES, randomUsed);
 }
 
 /** Fills in omitted or undefined options. If the caller sets `consistency` or `replicas`, the defaults for both are ignored. */
@@ -225,6 +234,7 @@ function withDefaults<Options extends ReadOptions | WriteOptions>(
   defaults: Options,
   options: Options,
 ): Options {
+  if (Object.keys(options).length === 0) return defaults;
   const given = Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined));
   const strength =
     options.consistency !== undefined || options.replicas !== undefined

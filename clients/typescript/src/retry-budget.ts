@@ -9,11 +9,18 @@ const TIMEOUT_MS_MAX = 99_999_999;
 export class RetryBudget {
   readonly timeoutMs: number;
   readonly attempts: number;
+  /** Called when the signal is aborted. This costs much less than creating the signal and listening to it. */
+  onExpiry: (() => void) | undefined;
   readonly #deadlineMs: number;
-  readonly #controller = new AbortController();
+  #controller: AbortController | undefined;
+  #isExpired = false;
   readonly #timer: NodeJS.Timeout;
   readonly #callerSignal: AbortSignal | undefined;
-  readonly #onAbort = (): void => this.#controller.abort();
+  readonly #onAbort = (): void => {
+    this.#isExpired = true;
+    this.#controller?.abort();
+    this.onExpiry?.();
+  };
 
   /** Throws InvalidArgument. */
   constructor(options: CallOptions, defaults: { readonly timeoutMs: number; readonly attempts: number }) {
@@ -28,13 +35,20 @@ export class RetryBudget {
     this.#deadlineMs = performance.now() + this.timeoutMs;
     this.#timer = setTimeout(this.#onAbort, this.timeoutMs);
     this.#callerSignal = options.signal;
-    if (this.#callerSignal?.aborted === true) this.#controller.abort();
+    if (this.#callerSignal?.aborted === true) this.#isExpired = true;
     else this.#callerSignal?.addEventListener('abort', this.#onAbort, { once: true });
   }
 
   /** Aborted at the deadline, or when the caller aborts. */
   get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#isExpired) this.#controller.abort();
     return this.#controller.signal;
+  }
+
+  /** True if the signal is aborted. */
+  get isExpired(): boolean {
+    return this.#isExpired;
   }
 
   get remainingMs(): number {

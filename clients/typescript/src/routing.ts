@@ -1,6 +1,6 @@
 /**
  * Direct routing sends each request straight to a replica of its key, which saves a network hop. It is only an optimization,
- * because any node can serve any key.
+ * because any node can serve any key. By default, the client routes only among the endpoints that the program listed.
  */
 
 import xxhash from 'xxhash-wasm';
@@ -24,6 +24,13 @@ type Hash64 = (bytes: Uint8Array) => bigint;
 /** The name of the only hash function that this client supports, as it appears in the placement response. */
 const HASH = 'xxh64';
 const REFRESH_MS_MIN = 1000;
+/** Without direct routing, the client fetches a table once in this many requests that lack one, so a short program never does. */
+const REQUESTS_PER_LOOKUP = 256;
+/** Without direct routing, the client waits this long after a fetch that didn't produce a table. */
+const FAILED_LOOKUP_PAUSE_MS = 60_000;
+
+/** Where requests go: to any replica, to the replicas among the listed endpoints, or to each listed endpoint in turn. */
+export type RoutingMode = 'direct' | 'listed' | 'round-robin';
 
 /** Maps the keys of one bucket to their replicas. */
 export class PlacementTable {
@@ -63,6 +70,18 @@ export class PlacementTable {
     return this.#replicas(this.#token(bucket, key)).map((index) => this.#node(index).address);
   }
 
+  /**
+   * Reports whether it helps to choose among these addresses. It doesn't if each of them stores every key. An address that doesn't
+   * belong to exactly one node may be a load balancer, which routing would starve of requests.
+   */
+  canRouteAmong(addresses: readonly string[]): boolean {
+    const { nodes } = this;
+    return (
+      nodes.length > this.#response.replication &&
+      addresses.every((address) => nodes.filter((node) => node === address).length === 1)
+    );
+  }
+
   #token(bucket: string, key: Key): bigint {
     return tokenOf(this.#hash64, bucket, key);
   }
@@ -83,10 +102,14 @@ export class Routing {
   readonly #endpoints: Endpoints;
   readonly #attempts: Attempts;
   readonly #buckets = new Map<string, BucketTable>();
+  readonly mode: RoutingMode;
+  #misses = 0;
+  #cursor = 0;
 
-  constructor(endpoints: Endpoints, attempts: Attempts) {
+  constructor(endpoints: Endpoints, attempts: Attempts, mode: RoutingMode) {
     this.#endpoints = endpoints;
     this.#attempts = attempts;
+    this.mode = mode === 'listed' && endpoints.configured.length === 1 ? 'round-robin' : mode;
   }
 
   /**
@@ -94,6 +117,7 @@ export class Routing {
    * reachable.
    */
   preferred(bucket: string, key: Key): Endpoint | undefined {
+    if (this.mode !== 'direct') return this.mode === 'listed' ? this.#listedReplica(bucket, key) : undefined;
     const known = this.#bucket(bucket);
     if (known.table === undefined) {
       this.#refresh(known);
@@ -122,12 +146,30 @@ export class Routing {
     return known.table.place(bucket, key);
   }
 
+  /** Picks among the listed endpoints that are connected replicas, in round-robin order so that a hot key doesn't load one node. */
+  #listedReplica(bucket: string, key: Key): Endpoint | undefined {
+    const known = this.#buckets.get(bucketOf(bucket));
+    if (known?.table === undefined) {
+      if (++this.#misses % REQUESTS_PER_LOOKUP === 0) this.#refresh(this.#bucket(bucket));
+      return undefined;
+    }
+    if (!known.canRouteAmongListed) return undefined;
+    const addresses = known.table.addresses(bucket, key);
+    const usable = this.#endpoints.configured.filter((endpoint) => {
+      if (!addresses.includes(endpoint.address)) return false;
+      if (endpoint.isConnected) return true;
+      endpoint.connect();
+      return false;
+    });
+    return usable.length === 0 ? undefined : usable[this.#cursor++ % usable.length];
+  }
+
   /** Returns the cache entry for a bucket, ignoring any group in `name`. */
   #bucket(name: string): BucketTable {
     const bucket = bucketOf(name);
     let known = this.#buckets.get(bucket);
     if (known === undefined) {
-      known = { bucket, table: undefined, fetching: undefined, fetchedMs: Number.NEGATIVE_INFINITY };
+      known = { bucket, table: undefined, canRouteAmongListed: false, fetching: undefined, refreshMs: 0 };
       this.#buckets.set(bucket, known);
     }
     return known;
@@ -137,7 +179,7 @@ export class Routing {
    * Fetches the table in the background unless it was requested recently. Operations use round-robin until a table is available.
    */
   #refresh(known: BucketTable): void {
-    if (performance.now() - known.fetchedMs < REFRESH_MS_MIN) return;
+    if (performance.now() < known.refreshMs) return;
     this.#fetch(known).catch(() => {
       // Ignore the error. A later operation will fetch the table again.
     });
@@ -145,11 +187,18 @@ export class Routing {
 
   #fetch(known: BucketTable): Promise<void> {
     const { bucket } = known;
-    known.fetchedMs = performance.now();
+    const startMs = performance.now();
+    known.refreshMs = startMs + (this.mode === 'listed' ? FAILED_LOOKUP_PAUSE_MS : REFRESH_MS_MIN);
     known.fetching ??= this.#attempts
       .run({ isWrite: false, send: ({ topology }, call) => topology.getPlacement({ bucket }, call) }, {})
       .then(async (response) => {
-        known.table = (await PlacementTable.of(response)) ?? known.table;
+        const fetched = await PlacementTable.of(response);
+        if (fetched === undefined) return;
+        known.table = fetched;
+        known.canRouteAmongListed = fetched.canRouteAmong(
+          this.#endpoints.configured.map(({ address }) => address),
+        );
+        known.refreshMs = startMs + REFRESH_MS_MIN;
         const tables = [...this.#buckets.values()].flatMap(({ table }) => table ?? []);
         this.#endpoints.retain(new Set(tables.flatMap(({ nodes }) => nodes)));
       })
@@ -164,8 +213,9 @@ interface BucketTable {
   readonly bucket: string;
   table: PlacementTable | undefined;
   fetching: Promise<void> | undefined;
-  /** When the table was last requested. */
-  fetchedMs: number;
+  canRouteAmongListed: boolean;
+  /** The earliest time for the next background fetch. */
+  refreshMs: number;
 }
 
 /** Returns a key's ring token: the xxh64 hash of the bytes that `placingPartOf` returns. */

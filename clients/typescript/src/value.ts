@@ -6,6 +6,8 @@ export interface ValueAttributes {
   readonly metadata?: Readonly<Record<string, string>> | undefined;
 }
 
+const encoder = new TextEncoder();
+
 /** Bytes with a content type and metadata. */
 export class Value {
   /** The content, limited to 1 MiB or the bucket's maximum. Empty after a read with `omitData`. */
@@ -19,7 +21,7 @@ export class Value {
     if (typeof data !== 'string' && !(data instanceof Uint8Array)) {
       throw new TypeError('a value must be a string or a Uint8Array; use Value.json for other types');
     }
-    this.data = typeof data === 'string' ? new TextEncoder().encode(data) : data;
+    this.data = typeof data === 'string' ? encoder.encode(data) : data;
     this.contentType = attributes.contentType ?? '';
     this.metadata = attributes.metadata ?? {};
   }

@@ -2,8 +2,9 @@ import { execFile } from 'node:child_process';
 import { readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { RealCluster } from '../../../test/support/clusters/real-cluster.ts';
+import { BatcherStream } from '../src/batcher-stream.ts';
 import { Client, jsonSetUnion, Value } from '../src/index.ts';
 import { failureOf } from './support/fixtures.ts';
 
@@ -166,6 +167,55 @@ describe('a cluster of three nodes', () => {
         return reads.map(({ report }) => report.coordinator);
       })
       .toEqual(replicas);
+  });
+
+  test('batched calls return the same results and errors as unary calls', async () => {
+    const add = vi.spyOn(BatcherStream.prototype, 'add');
+    onTestFinished(() => add.mockRestore());
+    using single = new Client(endpoints.slice(0, 1), { timeoutMs: 60_000 });
+    let keys = 0;
+    const calls = async (): Promise<unknown[]> => {
+      const key = `batched/${keys++}`;
+      const { context } = await single.put('default', key, key);
+      const read = await single.get('default', key);
+      const errors = [
+        await failureOf(single.put('missing', 'k', 'v')),
+        await failureOf(single.get('default', '')),
+      ];
+      await single.delete('default', key, { context });
+      return [
+        read.state === 'found' && read.value.text() === key,
+        (await single.get('default', key)).state,
+        await single.counter('default', `${key}/count`).add(2),
+        errors.map((error) => ({ ...error, message: error.message, requestId: error.requestId?.length })),
+      ];
+    };
+    const unary = await calls();
+    const kinds = new Set<string>();
+    while (kinds.size < 4) {
+      for (const batched of await Promise.all(Array.from({ length: 32 }, calls)))
+        expect(batched).toEqual(unary);
+      for (const [kind] of add.mock.calls) kinds.add(kind);
+    }
+  });
+
+  test('a process that has batched calls exits without closing its client', async () => {
+    const program = `
+      import { Client } from '${new URL('../src/index.ts', import.meta.url)}';
+      const client = new Client('${endpoints[0]}', { timeoutMs: 60_000 });
+      const isBatching = () => client.get('default', 'absent').then(() => batched > 0);
+      const { BatcherStream: { prototype } } = await import('${new URL('../src/batcher-stream.ts', import.meta.url)}');
+      const { add } = prototype;
+      let batched = 0;
+      prototype.add = function (...args) { batched++; return add.apply(this, args); };
+      while (!(await Promise.all(Array.from({ length: 16 }, isBatching))).includes(true));
+      console.log('done');`;
+    const { stdout } = await promisify(execFile)(process.execPath, [
+      '--input-type=module',
+      '--eval',
+      program,
+    ]);
+    expect(stdout).toBe('done\n');
   });
 
   for (const file of readdirSync(new URL('../examples/', import.meta.url))) {

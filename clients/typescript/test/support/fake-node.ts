@@ -22,7 +22,11 @@ import {
   type UpdateResponse,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition, type StartDeleteResponse } from '../../src/gen/kindred/v1/operation.ts';
-import { TopologyServiceDefinition, type WatchTopologyResponse } from '../../src/gen/kindred/v1/topology.ts';
+import {
+  type GetPlacementResponse,
+  TopologyServiceDefinition,
+  type WatchTopologyResponse,
+} from '../../src/gen/kindred/v1/topology.ts';
 import { Dot, ErrorDetail, ReadReport, Version, WriteReport } from '../../src/gen/kindred/v1/types.ts';
 import {
   type WatchRequest,
@@ -50,6 +54,7 @@ export interface Behavior {
   readonly scan?: (request: ScanRequest, context: CallContext) => AsyncIterable<ScanResponse>;
   readonly watch?: (request: WatchRequest, context: CallContext) => AsyncIterable<WatchResponse>;
   readonly startDelete?: () => Promise<StartDeleteResponse>;
+  readonly getPlacement?: () => Promise<GetPlacementResponse>;
   readonly watchTopology?: () => AsyncIterable<WatchTopologyResponse>;
 }
 
@@ -88,7 +93,7 @@ export class FakeNode {
     server.add(TopologyServiceDefinition, {
       getTopology: rejectAll,
       locate: rejectAll,
-      getPlacement: rejectAll,
+      getPlacement: behavior.getPlacement ?? rejectAll,
       watchTopology: behavior.watchTopology ?? rejectAll,
     });
     const port = await server.listen('127.0.0.1:0');

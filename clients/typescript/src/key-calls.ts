@@ -1,0 +1,104 @@
+/** Runs the RPCs that address a single key, with routing, batching and retries. */
+
+import type { Attempts, Progress, StubCall } from './attempts.ts';
+import type { Op } from './batcher-stream.ts';
+import type { Endpoints } from './endpoints.ts';
+import { prepared, throwIfClosed } from './failure.ts';
+import type {
+  DeleteRequest,
+  GetRequest,
+  GetWriteOutcomeRequest,
+  KeyValueServiceClient,
+  PutRequest,
+  TouchRequest,
+  UpdateRequest,
+} from './gen/kindred/v1/kv.ts';
+import type { CallOptions, Key } from './options.ts';
+import { asSent, type Requests } from './requests.ts';
+import type { Routing } from './routing.ts';
+
+interface KeyRequests {
+  get: GetRequest;
+  put: PutRequest;
+  delete: DeleteRequest;
+  update: UpdateRequest;
+  touch: TouchRequest;
+  getWriteOutcome: GetWriteOutcomeRequest;
+}
+
+type Method = keyof KeyRequests;
+type ResponseOf<Name extends Method> = Awaited<ReturnType<KeyValueServiceClient[Name]>>;
+type Stub<Name extends Method> = (request: KeyRequests[Name], call: StubCall) => Promise<ResponseOf<Name>>;
+
+/** Returns the request that an attempt sends, for each method. */
+const attemptOf: {
+  readonly [Name in Method]: (request: KeyRequests[Name], progress: Progress) => KeyRequests[Name];
+} = {
+  get: (request) => request,
+  put: asSent,
+  delete: asSent,
+  update: (request, { attempt }) => ({
+    ...request,
+    options: request.options && { ...request.options, retry: attempt > 1 },
+  }),
+  touch: asSent,
+  getWriteOutcome: (request) => request,
+};
+
+const firstAttempt: Progress = { attempt: 1, isUncertain: false };
+
+export interface KeyCallsDependencies {
+  readonly endpoints: Endpoints;
+  readonly attempts: Attempts;
+  readonly requests: Requests;
+  readonly routing: Routing;
+}
+
+export class KeyCalls {
+  readonly #deps: KeyCallsDependencies;
+  readonly #batching: boolean | undefined;
+
+  /** If `batching` is undefined, only calls that can be retried are batched, because a failed stream would fail the others. */
+  constructor(dependencies: KeyCallsDependencies, batching: boolean | undefined) {
+    this.#deps = dependencies;
+    this.#batching = batching;
+  }
+
+  /** Sends the request that `build` returns, and converts its response with `read`. `requestId` is undefined for reads. */
+  run<Name extends Method, Result>(
+    method: Name,
+    bucket: string,
+    key: Key,
+    requestId: Uint8Array | undefined,
+    options: CallOptions,
+    build: () => KeyRequests[Name],
+    read: (response: ResponseOf<Name>, progress: Progress) => Result,
+  ): Promise<Result> {
+    const { endpoints, attempts, requests, routing } = this.#deps;
+    const isWrite = requestId !== undefined;
+    const mayBatch =
+      method !== 'touch' &&
+      method !== 'getWriteOutcome' &&
+      (this.#batching ?? (options.attempts ?? attempts.defaults.attempts) > 1);
+    return requests.linearizable.retried(bucket, () => {
+      const request = prepared(isWrite, build);
+      throwIfClosed(endpoints, requestId);
+      return attempts.run(
+        {
+          isWrite,
+          requestId,
+          preferred: routing.preferred(bucket, key),
+          batchable: mayBatch
+            ? { op: { $case: method, value: attemptOf[method](request, firstAttempt) } as Op, read }
+            : undefined,
+          send: async ({ keyValue }, call, progress) =>
+            read(
+              await (keyValue[method] as Stub<Name>)(attemptOf[method](request, progress), call),
+              progress,
+            ),
+        },
+        options,
+      );
+    });
+  }
+}

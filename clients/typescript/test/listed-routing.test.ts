@@ -1,0 +1,49 @@
+import { expect, test } from 'vitest';
+import { GetPlacementResponse } from '../src/gen/kindred/v1/topology.ts';
+import { type FakeNode, stored } from './support/fake-node.ts';
+import { clientOf, node } from './support/fixtures.ts';
+
+// Nodes 0 to 2 are listed, and node 3 is not. Every key has the replicas 3, 0 and 1.
+test.for([
+  { name: 'every endpoint is a node', advertised: [0, 1, 2, 3], expected: [6, 6, 0, 0] },
+  { name: 'an endpoint is not a node', advertised: [0, 1, 3, 3], expected: [4, 4, 4, 0] },
+  { name: 'nodes share an address', advertised: [0, 1, 2, 3, 2], expected: [4, 4, 4, 0] },
+  { name: 'routing is off', advertised: [0, 1, 2, 3], directRouting: false, expected: [4, 4, 4, 0] },
+])('default routing uses only listed nodes: $name', async ({ advertised, directRouting, expected }) => {
+  const puts: number[] = [];
+  let lookups = 0;
+  const nodes: FakeNode[] = await Promise.all(
+    [0, 1, 2, 3].map((index) =>
+      node({
+        put: () => {
+          puts.push(index);
+          return stored();
+        },
+        getPlacement: async () => {
+          lookups += 1;
+          const placed = advertised.map((one, id) => ({ id: `n${id}`, address: nodes[one]?.address ?? '' }));
+          return GetPlacementResponse.fromPartial({
+            hash: 'xxh64',
+            replication: 3,
+            homes: [3, 0, 1],
+            nodes: placed,
+          });
+        },
+      }),
+    ),
+  );
+  const client = clientOf(nodes.slice(0, 3), { directRouting, batching: false, timeoutMs: 120_000 });
+  const putsPerNode = async (count: number): Promise<number[]> => {
+    puts.length = 0;
+    await Promise.all(Array.from({ length: count }, () => client.put('b', 'k', 'v')));
+    return nodes.map((_, index) => puts.filter((one) => one === index).length);
+  };
+  await putsPerNode(255);
+  expect(lookups).toBe(0);
+  await putsPerNode(1);
+  await expect.poll(() => lookups).toBe(directRouting === false ? 0 : 1);
+  // This waits until the client has the table.
+  await client.locate('b', 'k');
+  await expect.poll(() => putsPerNode(12)).toEqual(expected);
+  expect(nodes[3]?.sockets).toBe(0);
+});
