@@ -108,7 +108,7 @@ class Testee:
         return {"language": self._language, "version": kindred.__version__, "features": []}
 
     async def _connect(self, request: Json, _: object) -> Json:
-        options: Json = {"resolvers": {}, "direct_routing": request.get("directRouting", False)}
+        options: Json = {"resolvers": {}, "direct_routing": request.get("directRouting") or None}
         if "timeoutMs" in request:
             options["timeout"] = int(request["timeoutMs"]) / 1_000
         if "attempts" in request:

@@ -13,7 +13,7 @@ from kindred._failure import Failure
 from kindred._operations import Operations
 from kindred._placement import Placements
 from kindred._settings import Settings
-from kindred._steps import Apply, Call, Sleep, Steps, T
+from kindred._steps import Apply, Background, Call, Sleep, Steps, T
 from kindred.errors import ErrorDetail
 
 
@@ -63,6 +63,9 @@ class World:
                     reply = None
                 case Apply(function, argument):
                     reply = function(argument)
+                case Background(background):
+                    self.run(background)
+                    reply = None
 
 
 def make_settings(

@@ -6,7 +6,8 @@ import asyncio
 import inspect
 import os
 import sys
-from collections.abc import AsyncGenerator, AsyncIterator
+import time
+from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
@@ -14,11 +15,13 @@ import grpc
 from grpc import aio
 
 from kindred._batch import Batch, BatchItem, R
+from kindred._batching import CALLS_MIN, UNSENT
+from kindred._batching_asyncio import AsyncBatcher
 from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._settings import Metadata
-from kindred._steps import Apply, Call, Sleep, Step, Steps, T
+from kindred._steps import Apply, Background, Call, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
 from kindred.errors import ClientClosedError, ForkError
 
@@ -28,6 +31,8 @@ class _LoopChannels:
 
     def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self.streams = StreamChannels(transport, aio)
+        self.batchers: dict[int, AsyncBatcher] = {}
+        self._background: set[asyncio.Task[Any]] = set()
         self._endpoints = endpoints
         self._transport = transport
         self._channels: dict[int, Channel] = {}
@@ -37,18 +42,29 @@ class _LoopChannels:
         if endpoint not in self._channels:
             for index in sorted({*range(self._endpoints.configured), endpoint} - self._channels.keys()):
                 self._channels[index] = self._transport.open(aio, self._endpoints.addresses[index])
+                pipeline = self._channels[index].methods["Pipeline"]
+                self.batchers[index] = AsyncBatcher(pipeline, self.spawn)
                 self.watch(index)
         return self._channels[endpoint].methods
 
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a task that `close` cancels."""
+        task = asyncio.create_task(work)
+        self._background.add(task)
+        task.add_done_callback(self._background.discard)
+        return task
+
     async def close(self) -> None:
+        for batcher in self.batchers.values():
+            batcher.closed = True
         channels = [*self._channels.values(), *self.streams.drain()]
         self._channels.clear()
         loop = asyncio.get_running_loop()
-        watches = [watch for watch in self._watches.values() if watch.get_loop() is loop]
-        for watch in watches:
-            watch.cancel()
-        if watches:
-            await asyncio.gather(*watches, return_exceptions=True)
+        tasks = [task for task in (*self._watches.values(), *self._background) if task.get_loop() is loop]
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.gather(*tasks, return_exceptions=True)
         for channel in channels:
             await channel.raw.close()
 
@@ -210,10 +226,13 @@ class Connections:
 
     async def _execute(self, step: Step) -> Any:
         match step:
-            case Call(method, request, endpoint, timeout):
+            case Call():
                 try:
-                    make = self.methods(endpoint)[method]
-                    return await make(request, timeout=timeout, metadata=self.metadata)
+                    channels = self._current()
+                    make = channels.methods(step.endpoint)[step.method]
+                    if step.batchable and self._transport.may_batch:
+                        return await self._call_or_batch(make, step, channels.batchers[step.endpoint])
+                    return await make(step.request, timeout=step.timeout, metadata=self.metadata)
                 except grpc.RpcError as error:
                     return from_rpc_error(error)
                 except (ClientClosedError, aio.UsageError) as error:
@@ -226,6 +245,35 @@ class Connections:
             case Apply(function, argument):
                 result = function(argument)
                 return await result if inspect.isawaitable(result) else result
+            case Background(steps):
+                if not self._transport.instrumented and not self._closed:
+                    self._current().spawn(self._run_optional(steps))
+                return None
+
+    async def _call_or_batch(self, make: Any, step: Call, batcher: AsyncBatcher) -> Any:
+        metadata = self.metadata
+        self._endpoints.in_flight.append(None)
+        try:
+            if len(self._endpoints.in_flight) < CALLS_MIN:
+                return await make(step.request, timeout=step.timeout, metadata=metadata)
+            started = time.monotonic()
+            reply = await batcher.call(step, metadata)
+            if reply is UNSENT:
+                # The call has spent some of its time on a stream, and the token may have changed.
+                return await self._execute(step.unary_after(time.monotonic() - started))
+            if reply is None:
+                reply = await make(step.request, timeout=step.timeout, metadata=metadata)
+            batcher.saw(reply)
+            return reply
+        finally:
+            self._endpoints.in_flight.pop()
+
+    async def _run_optional(self, steps: Steps[None]) -> None:
+        try:
+            await self.run(steps)
+        except Exception:
+            # The token function may raise. The program's own calls report that error.
+            log.debug("A background request to Kindred failed", exc_info=True)
 
     def _when_closed(self, error: Exception) -> Failure:
         # gRPC raises UsageError if the channel has just been closed.

@@ -16,7 +16,7 @@ from kindred._channels import Transport
 from kindred._checks import check_given, wrong_type
 from kindred._endpoints import Endpoints
 from kindred._operations import Operations
-from kindred._placement import Placements
+from kindred._placement import ListedReplicas, Placements
 from kindred._settings import Settings
 from kindred._wire import bucket_name
 from kindred.errors import InvalidRequestError
@@ -37,7 +37,8 @@ class ClientOptions(TypedDict, total=False):
     tls: Tls | None
     token: str | Callable[[], str] | None
     allow_plaintext_token: bool
-    direct_routing: bool
+    direct_routing: bool | None
+    batching: bool | None
     resolvers: Mapping[str, Resolver] | None
     update_attempts: int | None
 
@@ -61,7 +62,10 @@ class BaseClient(ABC):
         a function, which the client calls for every request. Pipelines also pick up the new token.
     :param allow_plaintext_token: turns off the warning about sending the token to another host without TLS.
     :param direct_routing: sends each request straight to a replica of its key, which saves a network hop.
-        The client must be able to reach every node's address.
+        The client must be able to reach every node's address. By default, a busy client prefers the
+        replicas among `endpoints`, and connects to no other node. False ignores where keys are stored.
+    :param batching: whether concurrent calls share a stream to each node, which saves CPU time. By default,
+        they do unless `attempts` is 1 or a tracing library has instrumented gRPC.
     :param resolvers: a mapping from bucket names to the functions that merge siblings in `update`.
     :param update_attempts: the maximum number of attempts that `update` makes when it races with other
         writers. If None, `update` retries until `timeout` elapses.
@@ -78,7 +82,8 @@ class BaseClient(ABC):
         tls: Tls | None = None,
         token: str | Callable[[], str] | None = None,
         allow_plaintext_token: bool = False,
-        direct_routing: bool = False,
+        direct_routing: bool | None = None,
+        batching: bool | None = None,
         resolvers: Mapping[str, Resolver] | None = None,
         update_attempts: int | None = None,
     ) -> None:
@@ -92,16 +97,19 @@ class BaseClient(ABC):
             write or WriteOptions(),
             {bucket_name(bucket): resolver for bucket, resolver in (resolvers or {}).items()},
             update_attempts,
+            batching,
         )
         addresses, secure = parse_endpoints(endpoints)
         if secure and (tls is None or tls.ca is None):
             tls = replace(tls or Tls(), ca=_environment.system_cas())
         known = Endpoints(addresses)
-        transport = Transport(tls, token, allow_plaintext_token)
+        transport = Transport(tls, token, allow_plaintext_token, batching)
         for address in addresses:
             transport.warn_if_exposed(address)
         placements = Placements(known.index_of) if direct_routing else None
         self._operations = Operations(settings, known, placements, time.monotonic, random.random)
+        if direct_routing is None and known.configured > 1:
+            self._operations.listed = ListedReplicas(known)
         self._connect(known, transport)
 
     @classmethod

@@ -11,12 +11,15 @@ from typing import Any, Protocol
 
 import grpc
 
+from kindred import _fork
 from kindred._batch import Batch, BatchItem, R
-from kindred._channels import Channel, StreamChannels, Transport
+from kindred._batching import CALLS_MIN, UNSENT
+from kindred._batching_blocking import BlockingBatcher, Wakeups
+from kindred._channels import Channel, StreamChannels, Transport, log
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._settings import Metadata
-from kindred._steps import Call, Sleep, Step, Steps, T
+from kindred._steps import Background, Call, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
 from kindred.errors import ClientClosedError, ForkError
 
@@ -83,6 +86,8 @@ class Connections:
         self._process: int | None = None
         """The ID of the process that opened the channels."""
         self._channels: dict[int, Channel] = {}
+        self._batchers: dict[int, BlockingBatcher] = {}
+        self._wakeups = Wakeups()
         self._streams = StreamChannels(transport, grpc)
         self._watches: dict[int, threading.Event] = {}
         endpoints.on_unreachable = self._watch
@@ -133,6 +138,8 @@ class Connections:
             channels = [*self._channels.values(), *self._streams.drain()]
             watches = list(self._watches.values())
             self._channels.clear()
+        for batcher in self._batchers.values():
+            batcher.closed = True
         for connecting in watches:
             # gRPC's polling thread prints an error if a channel closes while a connect request is pending.
             connecting.wait(_CONNECTING_WITHIN_S)
@@ -213,13 +220,11 @@ class Connections:
         if isinstance(step, Call):
             try:
                 make = self.methods(step.endpoint)[step.method]
-                if cancellation is None:
-                    return make(step.request, timeout=step.timeout, metadata=self.metadata)
-                if cancellation.cancelled:
+                if cancellation is not None and cancellation.cancelled:
                     return Failure(grpc.StatusCode.CANCELLED, _CANCELLED, sent=False)
-                call = make.future(step.request, timeout=step.timeout, metadata=self.metadata)
-                with cancellation._covers(call):
-                    return call.result()
+                if step.batchable and self._transport.may_batch:
+                    return self._call_or_batch(make, step, cancellation)
+                return _call(make, step, self.metadata, cancellation)
             except grpc.RpcError as error:
                 return from_rpc_error(error)
             except grpc.FutureCancelledError as error:
@@ -229,7 +234,36 @@ class Connections:
         if isinstance(step, Sleep):
             _sleep(step.seconds, cancellation)
             return None
+        if isinstance(step, Background):
+            if not self._transport.instrumented:
+                _fork.start_thread(lambda: self._run_optional(step.steps))
+            return None
         return step.function(step.argument)
+
+    def _call_or_batch(self, make: Any, step: Call, cancellation: Cancellation | None) -> Any:
+        batcher, metadata = self._batchers[step.endpoint], self.metadata
+        self._endpoints.in_flight.append(None)
+        try:
+            if len(self._endpoints.in_flight) < CALLS_MIN:
+                return _call(make, step, metadata, cancellation)
+            started = time.monotonic()
+            reply = batcher.call(step, metadata, cancellation._covers if cancellation else None)
+            if reply is UNSENT:
+                # The call has spent some of its time on a stream, and the token may have changed.
+                return self._execute(step.unary_after(time.monotonic() - started), cancellation)
+            if reply is None:
+                reply = _call(make, step, metadata, cancellation)
+            batcher.saw(reply)
+            return reply
+        finally:
+            self._endpoints.in_flight.pop()
+
+    def _run_optional(self, steps: Steps[None]) -> None:
+        try:
+            self.run(steps, None)
+        except Exception:
+            # The token function may raise. The program's own calls report that error.
+            log.debug("A background request to Kindred failed", exc_info=True)
 
     def _when_closed(self, error: Exception) -> Failure:
         # gRPC raises ValueError if another thread has just closed the channel.
@@ -249,7 +283,9 @@ class Connections:
                 return channel
             self._process = os.getpid()
             address = self._endpoints.addresses[endpoint]
-            channel = self._channels[endpoint] = self._transport.open(grpc, address)
+            channel = self._transport.open(grpc, address)
+            self._batchers[endpoint] = BlockingBatcher(channel.methods["Pipeline"], self._wakeups)
+            self._channels[endpoint] = channel
         self._watch(endpoint, connect=True)
         return channel
 
@@ -285,6 +321,14 @@ class Connections:
                 self._endpoints.broke(endpoint)
 
         channel.subscribe(changed, try_to_connect=connect)
+
+
+def _call(make: Any, step: Call, metadata: Metadata, cancellation: Cancellation | None) -> Any:
+    if cancellation is None:
+        return make(step.request, timeout=step.timeout, metadata=metadata)
+    call = make.future(step.request, timeout=step.timeout, metadata=metadata)
+    with cancellation._covers(call):
+        return call.result()
 
 
 def _sleep(seconds: float, cancellation: Cancellation | None) -> None:

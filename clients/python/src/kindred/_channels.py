@@ -54,9 +54,14 @@ class Channel:
 class Transport:
     """The credentials of a client. Nothing here starts gRPC's threads before the first call to `open`."""
 
-    def __init__(self, tls: Tls | None, token: Token | None, allow_plaintext_token: bool) -> None:
+    def __init__(
+        self, tls: Tls | None, token: Token | None, allow_plaintext_token: bool, batching: bool | None = None
+    ) -> None:
         self._tls = tls
         self._token = token
+        self._batching = batching
+        self.instrumented = False
+        """True if a tracing library has wrapped gRPC's channel constructors to add its interceptors."""
         self._may_warn = bool(token) and tls is None and not allow_plaintext_token
 
     @property
@@ -64,6 +69,11 @@ class Transport:
         """The metadata for a new call, with the current access token."""
         token = self._token() if callable(self._token) else self._token
         return (("authorization", f"Bearer {token}"),) if token else None
+
+    @property
+    def may_batch(self) -> bool:
+        """False if interceptors would miss the batched calls, unless the program asked for batching."""
+        return bool(self._batching) or not self.instrumented
 
     def warn_if_exposed(self, address: str) -> None:
         """Logs one warning per client if the token would cross the network unencrypted."""
@@ -80,10 +90,14 @@ class Transport:
         _fork.before_connecting()
         self.warn_if_exposed(address)
         options, stubs = (_STREAM_OPTIONS, _STREAM_STUBS) if for_streams else (CHANNEL_OPTIONS, _UNARY_STUBS)
+        create = api.insecure_channel if self._tls is None else api.secure_channel
+        self.instrumented = hasattr(create, "__wrapped__") or not getattr(
+            create, "__module__", ""
+        ).startswith("grpc")
         if self._tls is None:
-            return Channel(api.insecure_channel(address, options), stubs)
+            return Channel(create(address, options), stubs)
         credentials = grpc.ssl_channel_credentials(self._tls.ca, self._tls.key, self._tls.certificate)
-        return Channel(api.secure_channel(address, credentials, options), stubs)
+        return Channel(create(address, credentials, options), stubs)
 
 
 class StreamChannels:

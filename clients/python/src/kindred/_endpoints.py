@@ -6,7 +6,11 @@ import enum
 import itertools
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from kindred._batching import CALLS_MIN
 from kindred.errors import InvalidRequestError
+
+# A busy client sends this many consecutive calls to one endpoint, which makes its batches larger.
+RUN_CALLS = 128
 
 
 class Reachability(enum.Enum):
@@ -33,6 +37,10 @@ class Endpoints:
         self.configured = len(self.addresses)
         self._states = [Reachability.CONNECTING] * self.configured
         self._cursor = itertools.count()
+        self._run = 0
+        self._run_left = 0
+        self.in_flight: list[None] = []
+        """One item for each call that could be batched. Unlike a number, a list can change without a lock."""
         self.on_unreachable: Callable[[int], None] = lambda _index: None
         """Called when an endpoint becomes unreachable, so that the client can monitor it for recovery."""
 
@@ -56,7 +64,7 @@ class Endpoints:
             self._states[index] = Reachability.BROKEN
             self.on_unreachable(index)
 
-    def pick(self, replicas: Sequence[int] = (), tried: Sequence[int] = ()) -> int:
+    def pick(self, replicas: Sequence[int] = (), tried: Sequence[int] = (), batchable: bool = False) -> int:
         """Returns the endpoint for the next attempt.
 
         Uses the first endpoint in `replicas` that isn't broken and hasn't been tried. If there is none,
@@ -67,7 +75,7 @@ class Endpoints:
         for replica in replicas:
             if self._states[replica] is not Reachability.BROKEN and replica not in tried:
                 return replica
-        start = next(self._cursor) % self.configured
+        start = self.position(batchable) % self.configured
         if not tried and self._states[start] is Reachability.READY:
             return start
         recent = self._recent(tried)
@@ -77,6 +85,15 @@ class Endpoints:
             discovered = range(self.configured, len(self.addresses))
             return next((index for index in discovered if self.is_ready(index) and index not in tried), best)
         return best
+
+    def position(self, batchable: bool) -> int:
+        """Returns the round-robin position for a call. A race can only change the length of a run."""
+        if not batchable or len(self.in_flight) + 1 < CALLS_MIN:
+            return next(self._cursor)
+        if self._run_left <= 0:
+            self._run, self._run_left = next(self._cursor), RUN_CALLS
+        self._run_left -= 1
+        return self._run
 
     def pick_least_loaded(self, load: Callable[[str], int], tried: Sequence[int]) -> int:
         """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried."""

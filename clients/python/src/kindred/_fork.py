@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 
 from kindred.errors import ForkError
 
@@ -20,6 +21,8 @@ _IDLE_WITHIN_S = 0.5
 _used = False
 _busy_at_fork = False
 _unusable = False
+_background: dict[object, Callable[[], None]] = {}
+"""For each of the client's background threads, a function that asks the thread to end soon."""
 
 
 def before_connecting() -> None:
@@ -30,7 +33,30 @@ def before_connecting() -> None:
     _used = True
 
 
+def start_thread(run: Callable[[], None], hurry: Callable[[], None] = lambda: None) -> bool:
+    """Runs optional work on a daemon thread. A fork calls `hurry`, and briefly waits for the work to end.
+
+    Returns False if the process can't start a thread, for example because the interpreter is exiting.
+    """
+
+    def work() -> None:
+        try:
+            run()
+        finally:
+            _background.pop(work, None)
+
+    _background[work] = hurry
+    try:
+        threading.Thread(target=work, name="kindred background", daemon=True).start()
+    except RuntimeError:
+        del _background[work]
+        return False
+    return True
+
+
 def _is_busy() -> bool:
+    if _background:
+        return True
     frames = sys._current_frames()
     del frames[threading.get_ident()]
     # A thread can be deeper in the stack than gRPC's frame, for example while it waits for a lock.
@@ -43,6 +69,8 @@ def _is_busy() -> bool:
 
 def _before_fork() -> None:
     global _busy_at_fork
+    for hurry in _background.copy().values():
+        hurry()
     deadline = time.monotonic() + _IDLE_WITHIN_S
     while (_busy_at_fork := _used and _is_busy()) and time.monotonic() < deadline:
         time.sleep(0.01)
@@ -51,6 +79,7 @@ def _before_fork() -> None:
 def _in_child() -> None:
     global _unusable
     _unusable = _unusable or _busy_at_fork
+    _background.clear()
 
 
 if hasattr(os, "register_at_fork"):  # Windows has no fork.

@@ -9,14 +9,15 @@ from typing import Any, cast
 
 from kindred import _wire
 from kindred._attempts import Attempts
+from kindred._batching import FIELDS
 from kindred._checks import check_options
 from kindred._default_levels import LinearizableBuckets
 from kindred._endpoints import Endpoints
 from kindred._failure import Failure
-from kindred._placement import Placements
+from kindred._placement import ListedReplicas, Placements
 from kindred._requests import Requests
 from kindred._settings import Settings
-from kindred._steps import Call, Sleep, Steps
+from kindred._steps import Background, Call, Sleep, Steps
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import KindredError, Outcome
 from kindred.options import (
@@ -58,11 +59,15 @@ class Operations:
         self.clock = clock
         self.jitter = jitter
         self.linearizable = LinearizableBuckets(clock)
+        self.listed: ListedReplicas | None = None
+        # Without retries, a failed stream could fail a call that would have succeeded as a unary RPC.
+        self._batching = settings.attempts > 1 if settings.batching is None else bool(settings.batching)
 
     def with_settings(self, settings: Settings) -> Operations:
         """Returns a copy that has different settings and shares the endpoint state."""
         other = Operations(settings, self.endpoints, self.placements, self.clock, self.jitter)
         other.linearizable = self.linearizable
+        other.listed = self.listed
         return other
 
     def get(
@@ -266,11 +271,20 @@ class Operations:
                 yield from self.fetch_placement(bucket, min(_PLACEMENT_TIMEOUT_S, settings.timeout / 2))
                 now = self.clock()
             replicas = self.placements.replicas(bucket, key)
+        batchable = self._batching and method in FIELDS
+        listed = self.listed if method in FIELDS else None
+        if listed is not None and key is not None:
+            name = _wire.bucket_name(bucket)
+            if listed.should_fetch(name, now):
+                yield Background(self._fetch_listed(listed, name))
+            replicas = listed.replicas(name, bucket, key, batchable)
         tried: list[int] = []
         while True:
-            endpoint = self.endpoints.pick(replicas, tried)
-            reply = yield Call(method, request, endpoint, deadline - now)
+            endpoint = self.endpoints.pick(replicas, tried, batchable)
+            reply = yield Call(method, request, endpoint, deadline - now, batchable)
             if not isinstance(reply, Failure):
+                if listed is not None and key is not None:
+                    listed.saw(name, reply.report.topology_epoch)
                 return reply
             if inherited and self.linearizable.corrects(bucket, request.options, reply):
                 inherited, now = False, self.clock()
@@ -286,11 +300,18 @@ class Operations:
             if delay is None:
                 raise attempts.error()
             tried.append(endpoint)
+            batchable = False
             if isinstance(request, kv_pb2.UpdateRequest) or attempts.outcome is Outcome.UNKNOWN:
                 # This flag makes the next node check for an earlier attempt before it writes.
                 request.options.retry = True
             yield Sleep(delay)
             now = self.clock()
+
+    def _fetch_listed(self, listed: ListedReplicas, bucket: str) -> Steps[None]:
+        request = topology_pb2.GetPlacementRequest(bucket=bucket)
+        reply = yield Call("GetPlacement", request, self.endpoints.pick(), self.settings.timeout)
+        if not isinstance(reply, Failure):
+            listed.store(bucket, reply, self.clock())
 
     def fetch_placement(self, bucket: str, timeout: float = _PLACEMENT_TIMEOUT_S) -> Steps[None]:
         """Fetches the placement of a bucket. Keeps the cached placement if the request fails."""

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Sequence
 
 import xxhash
 
+from kindred._endpoints import Endpoints
 from kindred._wire import bucket_name, split_place
 from kindred.v1 import topology_pb2
 
 HASH = "xxh64"
 _TOKEN_BITS = 64
 _REFRESH_S = 1.0
+# Without direct routing, the client fetches a table once in this many requests that lack one, so a
+# short-lived program never does.
+REQUESTS_PER_FETCH = 256
+_FAILED_FETCH_PAUSE_S = 60.0
+_PARTITION_BITS_MAX = 16
 
 
 def token_of(bucket: str, key: bytes) -> int:
@@ -91,3 +98,62 @@ class Placements:
         placement = self._placements.get(bucket_name(bucket))
         if placement is not None and epoch not in (0, placement.epoch):
             self._stale.add(bucket_name(bucket))
+
+
+class ListedReplicas:
+    """Prefers the configured endpoints that are replicas of a key. It never adds an endpoint.
+
+    The class is thread-safe without a lock, because a race can at worst cause an extra fetch.
+    """
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self._endpoints = endpoints
+        self._tables: dict[str, tuple[int, Placement | None]] = {}
+        """Each bucket's map version and placement. The placement is None if routing can't use it."""
+        self._next_fetch: dict[str, float] = {}
+        self._misses = itertools.count(1)
+
+    def should_fetch(self, name: str, now: float) -> bool:
+        """Returns True if the caller should fetch the bucket's placement in the background."""
+        if name in self._tables or next(self._misses) % REQUESTS_PER_FETCH:
+            return False
+        if now < self._next_fetch.get(name, now):
+            return False
+        self._next_fetch[name] = now + _FAILED_FETCH_PAUSE_S
+        return True
+
+    def store(self, name: str, response: topology_pb2.GetPlacementResponse, now: float) -> None:
+        if not _is_valid(response):
+            return
+        listed = {address: index for index, address in enumerate(self._endpoints.addresses)}
+        advertised = [node.address for node in response.nodes]
+        # Any other address may belong to a load balancer, which routing would starve of requests.
+        identified = all(advertised.count(address) == 1 for address in listed)
+        useful = identified and response.replication < len(advertised)
+        placement = Placement(response, lambda address: listed.get(address, -1)) if useful else None
+        self._tables[name] = (response.topology_epoch, placement)
+        self._next_fetch[name] = now + _REFRESH_S
+
+    def saw(self, name: str, epoch: int) -> None:
+        """Discards the table if a response came from a different map version."""
+        table = self._tables.get(name)
+        if table is not None and epoch not in (0, table[0]):
+            self._tables.pop(name, None)
+
+    def replicas(self, name: str, place: str, key: bytes, batchable: bool) -> Sequence[int]:
+        """Returns one connected replica, in round-robin order so that a hot key doesn't load one node."""
+        _, placement = self._tables.get(name, (0, None))
+        if placement is None:
+            return ()
+        replicas = placement.replicas(token_of(place, key))
+        usable = [index for index in replicas if index >= 0 and self._endpoints.is_ready(index)]
+        return (usable[self._endpoints.position(batchable) % len(usable)],) if usable else ()
+
+
+def _is_valid(response: topology_pb2.GetPlacementResponse) -> bool:
+    return (
+        response.hash == HASH
+        and response.partition_bits <= _PARTITION_BITS_MAX
+        and len(response.homes) == response.replication << response.partition_bits > 0
+        and max(response.homes) < len(response.nodes)
+    )

@@ -45,11 +45,13 @@ class Settings:
     write: WriteOptions = field(default_factory=WriteOptions)
     resolvers: Mapping[str, Resolver] = field(default_factory=dict)
     update_attempts: int | None = None
+    batching: bool | None = None
 
     def __post_init__(self) -> None:
         check("timeout", self.timeout)
         check("attempts", self.attempts)
         check_given(read=self.read, write=self.write, update_attempts=self.update_attempts)
+        check_given(batching=self.batching)
         for bucket, resolver in self.resolvers.items():
             check_function(f"the resolver for {bucket!r}", resolver)
         if not self.timeout > 0:

@@ -23,6 +23,12 @@ class Call:
     request: Message
     endpoint: int
     timeout: float
+    batchable: bool = False
+    """True if the call may share a stream with concurrent calls."""
+
+    def unary_after(self, seconds: float) -> Call:
+        """Returns the same attempt as a unary RPC, with the time that is left."""
+        return Call(self.method, self.request, self.endpoint, self.timeout - seconds)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +46,14 @@ class Apply:
     argument: Any
 
 
-Step: TypeAlias = Call | Sleep | Apply
+@dataclass(frozen=True, slots=True)
+class Background:
+    """Starts optional steps without waiting for them. The generator receives None."""
+
+    steps: Steps[None]
+
+
+Step: TypeAlias = Call | Sleep | Apply | Background
 
 Steps: TypeAlias = Generator[Step, Any, T]
 """An operation that returns T."""

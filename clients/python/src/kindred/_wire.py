@@ -189,6 +189,8 @@ def set_condition(
 def set_put_expiry(
     message: kv_pb2.PutRequest, ttl: timedelta | float | None, expire_time: datetime | None, keep_expiry: bool
 ) -> None:
+    if ttl is None and expire_time is None and keep_expiry is False:
+        return
     check("keep_expiry", keep_expiry)
     if (ttl is not None) + (expire_time is not None) + keep_expiry > 1:
         raise InvalidRequestError("specify at most one of ttl, expire_time and keep_expiry")

@@ -1,0 +1,102 @@
+"""Runs the streams of batched calls as tasks on the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any
+
+import grpc
+
+from kindred._batching import Batcher, BatchStream
+from kindred._failure import Failure, from_rpc_error
+from kindred._settings import Metadata
+from kindred._steps import Call
+
+Spawn = Callable[[Coroutine[Any, Any, Any]], "asyncio.Task[Any]"]
+
+# A stream is often canceled just before its event loop closes. gRPC logs an error in the next loop for every
+# event of the stream that arrives too late.
+_CANCEL_GRACE_S = 0.02
+
+
+class AsyncBatcher(Batcher):
+    """Batches the calls that the tasks of one event loop make to one endpoint."""
+
+    def __init__(self, pipeline: Callable[..., Any], spawn: Spawn) -> None:
+        super().__init__()
+        self._pipeline = pipeline
+        self._spawn = spawn
+        self._loop = asyncio.get_running_loop()
+
+    async def call(self, step: Call, metadata: Metadata) -> Any:
+        """Returns the reply to a call, or None at once if the call can't be batched."""
+        finished: asyncio.Future[None] = self._loop.create_future()
+
+        def wake() -> None:
+            if not finished.done():
+                finished.set_result(None)
+
+        call = self._submit(step, metadata, wake)
+        if call is None:
+            return None
+        timer = self._loop.call_later(step.timeout, self._abandon, call)
+        try:
+            await finished
+        finally:
+            timer.cancel()
+            self._abandon(call, grpc.StatusCode.CANCELLED)
+        return call.reply
+
+    def _start(self, stream: BatchStream) -> None:
+        def ended(task: asyncio.Task[Failure | None]) -> None:
+            canceled = Failure(grpc.StatusCode.CANCELLED, "the stream was canceled")
+            self._ended(stream, canceled if task.cancelled() else task.result())
+
+        # A callback also runs if the task is canceled before it starts.
+        task = self._spawn(self._run(stream))
+        task.add_done_callback(ended)
+        stream.cancel = task.cancel
+
+    async def _run(self, stream: BatchStream) -> Failure | None:
+        try:
+            rpc = self._pipeline(timeout=stream.timeout(), metadata=stream.metadata)
+            writer = self._spawn(self._write(stream, rpc))
+            try:
+                async for response in rpc:
+                    self._deliver(stream, response)
+            finally:
+                writer.cancel()
+                rpc.cancel()
+        except asyncio.CancelledError:
+            await asyncio.sleep(_CANCEL_GRACE_S)
+            raise
+        except grpc.RpcError as error:
+            return from_rpc_error(error)
+        except Exception as error:
+            # gRPC raises other errors if the channel is closed.
+            return Failure(grpc.StatusCode.UNKNOWN, str(error), cause=error)
+        return None
+
+    async def _write(self, stream: BatchStream, rpc: Any) -> None:
+        work = asyncio.Event()
+        stream.wake = work.set
+        timer = self._loop.call_later(self._time_left(stream), self._expire, stream)
+        try:
+            # These errors mean that the stream has ended, and the reader reports why.
+            with suppress(grpc.RpcError, asyncio.InvalidStateError):
+                await rpc.wait_for_connection()
+                while stream.queue or stream is self.stream:
+                    if (message := self._take(stream)) is not None:
+                        await rpc.write(message)
+                    elif stream is self.stream:
+                        work.clear()
+                        await work.wait()
+                await rpc.done_writing()
+        finally:
+            timer.cancel()
+
+    def _expire(self, stream: BatchStream) -> None:
+        if stream is self.stream:
+            self._retire()

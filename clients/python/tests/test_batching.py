@@ -1,0 +1,364 @@
+"""Tests automatic batching in both clients. Calls that the node holds provide the concurrency."""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+import math
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import grpc
+import pytest
+from both_clients import MakeClient, awaited, start_call
+from scripted_node import ScriptedNode, fail
+
+from kindred import (
+    Absent,
+    Cancellation,
+    Client,
+    Found,
+    KindredError,
+    Outcome,
+    Reason,
+    _batching,
+)
+from kindred.v1 import kv_pb2, types_pb2
+
+DRAINING = fail(grpc.StatusCode.UNAVAILABLE, types_pb2.ERROR_REASON_NODE_DRAINING)
+
+
+class BatchingNode(ScriptedNode):
+    """Holds unary gets of the key "busy", and handles a batched operation as its key says."""
+
+    def __init__(self) -> None:
+        self.release = threading.Event()
+        self.holding: list[None] = []
+        self.opened: list[None] = []
+        self.ended: list[None] = []
+        self.batched: list[kv_pb2.Operation] = []
+        self.serves_pipeline = True
+        super().__init__()
+
+    def Get(self, request: kv_pb2.GetRequest, context: grpc.ServicerContext) -> kv_pb2.GetResponse:
+        if request.key.key != b"busy":
+            return super().Get(request, context)
+        self.holding.append(None)
+        self.release.wait()
+        return self._found()
+
+    def Pipeline(
+        self, request_iterator: Iterator[kv_pb2.PipelineRequest], context: grpc.ServicerContext
+    ) -> Iterator[kv_pb2.PipelineResponse]:
+        self.opened.append(None)
+        over = threading.Event()
+        context.add_callback(over.set)
+        context.add_callback(lambda: self.ended.append(None))
+        if not self.serves_pipeline:
+            context.abort(grpc.StatusCode.UNIMPLEMENTED, "unknown method")
+        ignored = False
+        for operation in (each for request in request_iterator for each in request.operations):
+            self.batched.append(operation)
+            result = self._result(operation)
+            match getattr(operation, operation.WhichOneof("op") or "").key.key:
+                case b"ignore":
+                    ignored = True
+                    continue
+                case b"break":
+                    context.abort(grpc.StatusCode.INVALID_ARGUMENT, "another call was invalid")
+                case b"end":
+                    return
+                case b"drain":
+                    DRAINING(context)
+                case b"empty":
+                    result = kv_pb2.OperationResult(id=operation.id)
+                case b"exists":
+                    result = rejection(operation, 6, types_pb2.ERROR_REASON_KEY_EXISTS)
+                case b"expired":
+                    result = rejection(operation, 16, types_pb2.ERROR_REASON_UNSPECIFIED)
+            yield kv_pb2.PipelineResponse(results=[result])
+        if ignored:
+            over.wait()
+
+
+def rejection(operation: kv_pb2.Operation, code: int, reason: Any) -> kv_pb2.OperationResult:
+    detail = types_pb2.ErrorDetail(reason=reason, write_outcome=types_pb2.WRITE_OUTCOME_NOT_APPLIED)
+    return kv_pb2.OperationResult(id=operation.id, status=types_pb2.ItemStatus(code=code, detail=detail))
+
+
+async def until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline
+        await asyncio.sleep(0.002)
+
+
+def batchers(client: Any) -> list[Any]:
+    connections = client._connections
+    if isinstance(client, Client):
+        return list(connections._batchers.values())
+    return list(connections._current().batchers.values())
+
+
+@pytest.fixture(autouse=True)
+async def _no_time_limits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_batching, "STALL_S", math.inf)
+    monkeypatch.setattr(_batching, "PAUSE_S", math.inf)
+    monkeypatch.setattr(_batching, "STREAM_LIFETIME_S", 600.0)
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(64))
+
+
+@pytest.fixture
+def node() -> Iterator[BatchingNode]:
+    with BatchingNode() as node:
+        yield node
+        node.release.set()
+
+
+@pytest.fixture
+async def busy(node: BatchingNode, make_client: MakeClient) -> AsyncIterator[Callable[..., Any]]:
+    """Creates a client that has enough calls in flight to batch the next one."""
+    calls: list[asyncio.Task[Any]] = []
+
+    async def make(*, probes: bool = True, **options: Any) -> Any:
+        client = make_client(node, timeout=60, **options)
+        calls.extend(start_call(client.get, "carts", "busy") for _ in range(_batching.CALLS_MIN))
+        await until(lambda: len(node.holding) == len(calls))
+        if probes:
+            await until(lambda: node.ended and batchers(client)[0]._probe is None)
+        return client
+
+    yield make
+    node.release.set()
+    await asyncio.gather(*calls, return_exceptions=True)
+
+
+def put(client: Any, key: str, value: bytes = b"milk") -> asyncio.Task[Any]:
+    return start_call(client.put, "carts", key, value)
+
+
+async def error_of(call: asyncio.Task[Any]) -> KindredError:
+    with pytest.raises(KindredError) as raised:
+        await call
+    return raised.value
+
+
+async def test_lone_calls_stay_unary(node: BatchingNode, make_client: MakeClient) -> None:
+    client = make_client(node, timeout=60)
+    for _ in range(20):
+        await put(client, "ann")
+    assert (len(node.received), node.opened) == (20, [])
+
+
+async def test_concurrent_calls_share_a_stream(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    results = await asyncio.gather(*(put(client, f"key-{number}") for number in range(20)))
+    assert {result.context.token for result in results} == {b"written"}
+    assert isinstance(await start_call(client.get, "carts", "ann"), Absent)
+    assert (await start_call(client.delete, "carts", "ann")).versions_held == 1
+    assert (node.received, len(node.batched), len(node.opened)) == ([], 22, 2)
+    assert all(0 < operation.timeout.ToNanoseconds() <= 60e9 for operation in node.batched)
+
+
+async def test_error_fails_only_its_call(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    error = await error_of(put(client, "exists"))
+    assert (error.code, error.reason) == (grpc.StatusCode.ALREADY_EXISTS, Reason.KEY_EXISTS)
+    assert (error.outcome, error.attempts) == (Outcome.NOT_APPLIED, 1)
+    assert (await error_of(put(client, "empty"))).outcome is Outcome.UNKNOWN
+    await put(client, "ann")
+    assert (node.received, len(node.opened)) == ([], 2)
+
+
+async def test_deadline_fails_only_its_call(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    await put(client, "ann")
+    error = await error_of(put(client.with_options(timeout=0.2), "ignore"))
+    assert error.code is grpc.StatusCode.DEADLINE_EXCEEDED
+    await put(client, "ben")
+    # On a slow machine, the call can time out before it is sent.
+    assert error.outcome is (Outcome.UNKNOWN if len(node.batched) == 3 else Outcome.NOT_APPLIED)
+    assert (node.received, len(node.opened)) == ([], 2)
+
+
+async def cancel_a_put(node: BatchingNode, client: Any) -> None:
+    cancellation = Cancellation()
+    call = put(client.with_cancellation(cancellation) if isinstance(client, Client) else client, "ignore")
+    await until(lambda: node.batched)
+    if isinstance(client, Client):
+        cancellation.cancel()
+        error = await error_of(call)
+        assert (error.code, error.outcome) == (grpc.StatusCode.CANCELLED, Outcome.UNKNOWN)
+    else:
+        call.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await call
+
+
+async def test_cancellation_fails_only_its_call(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    await cancel_a_put(node, client)
+    await put(client, "ann")
+    assert (node.received, len(node.opened)) == ([], 2)
+
+
+async def test_retired_stream_is_canceled_if_no_caller_waits(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    await cancel_a_put(node, client)
+    await put(client.with_options(timeout=6_000), "ann")  # This deadline needs a new stream.
+    await until(lambda: len(node.ended) == 2 and not batchers(client)[0]._pending)
+    await put(client, "ben")
+    assert node.received == []
+
+
+@pytest.mark.parametrize("key", ["break", "end"])
+async def test_broken_stream_is_retried_as_unary(node: BatchingNode, busy: Any, key: str) -> None:
+    client = await busy()
+    await put(client, key)
+    await put(client, "ann")
+    retried: Any = node.received[0][1]
+    assert retried.options.retry
+    assert retried.options.request_id == node.batched[0].put.options.request_id
+    assert (len(node.received), len(node.batched)) == (2, 1)
+
+
+async def test_broken_stream_leaves_the_outcome_unknown(busy: Any) -> None:
+    error = await error_of(put(await busy(attempts=1, batching=True), "break"))
+    assert (error.code, error.outcome) == (grpc.StatusCode.UNAVAILABLE, Outcome.UNKNOWN)
+
+
+@pytest.mark.parametrize("key", ["drain", "expired"])
+async def test_unexecuted_call_is_resent_in_the_same_attempt(node: BatchingNode, busy: Any, key: str) -> None:
+    await put(await busy(attempts=1, batching=True), key)
+    assert node.received == [("Put", node.batched[0].put)]
+
+
+async def test_endpoint_without_pipeline_gets_unary_calls(node: BatchingNode, busy: Any) -> None:
+    node.serves_pipeline = False
+    await put(await busy(attempts=1, batching=True), "ann")
+    assert (len(node.received), len(node.opened)) == (1, 1)
+
+
+@pytest.mark.parametrize("options", [{"batching": False}, {"attempts": 1}])
+async def test_options_turn_batching_off(node: BatchingNode, busy: Any, options: dict[str, Any]) -> None:
+    client = await busy(probes=False, **options)
+    await put(client, "ann")
+    assert (len(node.received), node.opened, batchers(client)[0]._probe) == (1, [], None)
+
+
+@pytest.mark.parametrize("batching", [None, True])
+async def test_instrumentation_turns_batching_off_by_default(
+    node: BatchingNode, busy: Any, monkeypatch: pytest.MonkeyPatch, batching: bool | None
+) -> None:
+    for api in (grpc, grpc.aio):
+        create = api.insecure_channel
+        monkeypatch.setattr(api, "insecure_channel", functools.wraps(create)(functools.partial(create)))
+    client = await busy(probes=batching, batching=batching)
+    await put(client, "ann")
+    assert (len(node.opened), batchers(client)[0]._probe) == (2 if batching else 0, None)
+
+
+async def test_unsuitable_calls_stay_unary(node: BatchingNode, busy: Any) -> None:
+    tokens = ["old"]
+    client = await busy(token=lambda: tokens[-1])
+    await put(client, "large", bytes(5_000))
+    await start_call(functools.partial(client.compare_and_set, revision=2**53), "locks", "a", b"")
+    node.held = types_pb2.Version(value=types_pb2.Value(data=bytes(70_000)))
+    for _ in range(2):
+        assert isinstance(await start_call(client.get, "carts", "ann"), Found)
+    tokens.append("new")
+    await put(client, "ann")
+    assert [method for method, _ in node.received] == ["Put", "Put", "Get", "Put"]
+    assert node.metadata[-1]["authorization"] == "Bearer new"
+
+
+@pytest.mark.parametrize(("limit", "value"), [("STALL_S", -1), ("PENDING_MAX", 1)])
+async def test_calls_avoid_a_backlog(
+    node: BatchingNode, busy: Any, monkeypatch: pytest.MonkeyPatch, limit: str, value: int
+) -> None:
+    client = await busy()
+    await cancel_a_put(node, client)
+    monkeypatch.setattr(_batching, limit, value)
+    await put(client, "ann")
+    assert len(node.received) == 1
+
+
+@pytest.mark.parametrize(("limit", "value"), [("STREAM_LIFETIME_S", 0.01), ("STREAM_BYTES_MAX", 1)])
+async def test_streams_are_short_lived(
+    node: BatchingNode, busy: Any, monkeypatch: pytest.MonkeyPatch, limit: str, value: float
+) -> None:
+    client = await busy()
+    monkeypatch.setattr(_batching, limit, value)
+    for ended in (2, 3):
+        await put(client, "ann")
+        await until(lambda: len(node.ended) == ended)  # noqa: B023
+    assert node.received == []
+
+
+async def test_close_fails_the_calls_in_flight(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    call = put(client, "ignore")
+    await until(lambda: node.batched)
+    await awaited(client.close())
+    error = await error_of(call)
+    assert (error.code, error.outcome) == (grpc.StatusCode.CANCELLED, Outcome.UNKNOWN)
+    await until(lambda: len(node.ended) == 2)
+
+
+async def test_many_callers_on_a_real_cluster(cluster: list[str], make_client: MakeClient) -> None:
+    client = make_client(*cluster, timeout=60)
+    streams: set[object] = set()
+
+    async def caller(number: int) -> None:
+        turn = 0
+        while turn < 5 or not streams:
+            turn += 1
+            key = f"batched/{type(client).__name__}/{number}/{turn}"
+            await start_call(client.put, "default", key, f"{number} {turn}")
+            assert (await start_call(client.get, "default", key)).value.text == f"{number} {turn}"
+            await start_call(client.delete, "default", key)
+            streams.update(each.stream for each in batchers(client) if each.stream and each.stream.last_id)
+            assert turn < 500, "no call was batched"
+
+    await asyncio.gather(*(caller(number) for number in range(32)))
+
+
+LEAVING = """
+import asyncio, os, sys, threading, kindred
+from kindred import _asyncio, _batching, _blocking, _fork
+
+_asyncio.CALLS_MIN = _blocking.CALLS_MIN = 1
+_batching.STREAM_LIFETIME_S = _fork._IDLE_WITHIN_S = 600
+client = kindred.Client(sys.argv[1], timeout=60)
+
+def open_a_stream():
+    client.get("carts", "ann")
+    while client._connections._batchers[0].stream is None:
+        client.get("carts", "ann")
+
+open_a_stream()
+if (child := os.fork()) == 0:
+    os._exit(_fork._unusable)
+assert os.waitpid(child, 0)[1] == 0
+open_a_stream()
+
+async def main():
+    client = kindred.AsyncClient(sys.argv[1], timeout=60)
+    await client.get("carts", "ann")
+    while client._connections._current().batchers[0].stream is None:
+        await client.get("carts", "ann")
+
+asyncio.run(main())
+"""
+
+
+def test_open_stream_blocks_neither_a_fork_nor_the_exit(node: BatchingNode) -> None:
+    command = [sys.executable, "-c", LEAVING, node.address]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120)
+    assert done.returncode == 0, done.stderr
+    assert "Traceback" not in done.stderr
