@@ -104,6 +104,10 @@ impl Batcher {
         }
     }
 
+    pub(crate) fn in_flight(&self) -> usize {
+        self.in_flight.load(Ordering::Relaxed)
+    }
+
     #[cfg(test)]
     pub(crate) fn set_timing(&self, timing: Timing) {
         lock(&self.state).timing = timing;

@@ -7,10 +7,14 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-use crate::batcher::Batcher;
+use crate::batcher::{Batcher, CALLS_MIN};
 use crate::connection::{Authorization, Connection, Endpoint};
 use crate::no_connection::{self, NoConnection};
 use crate::stream_pool::StreamPool;
+
+/// The number of consecutive calls that a busy client sends to one endpoint. Alternating on every call would split each
+/// burst of calls into smaller batches, which cost the nodes more.
+const RUN_CALLS: usize = 128;
 
 /// Builds the connection settings for an address.
 pub(crate) type Connector =
@@ -21,6 +25,8 @@ pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
     learned: RwLock<HashMap<String, Maintained>>,
     next: AtomicUsize,
+    /// Replaces `next` for first attempts while the client is busy. Each position lasts for `RUN_CALLS` calls.
+    next_in_runs: AtomicUsize,
     changed: Arc<watch::Sender<()>>,
     connector: Connector,
     authorization: Authorization,
@@ -40,10 +46,12 @@ impl Endpoints {
         connector: Connector,
         authorization: Authorization,
     ) -> Result<Self, tonic::transport::Error> {
+        let first = rand::random_range(0..addresses.len().max(1));
         let mut endpoints = Self {
             given: Vec::new(),
             learned: RwLock::default(),
-            next: AtomicUsize::new(rand::random_range(0..addresses.len().max(1))),
+            next: AtomicUsize::new(first),
+            next_in_runs: AtomicUsize::new(first * RUN_CALLS),
             changed: Arc::new(watch::Sender::new(())),
             connector,
             authorization,
@@ -142,14 +150,25 @@ impl Endpoints {
         self.given.iter().map(|one| one.address.as_str())
     }
 
-    /// Returns one of the connected, configured endpoints whose address is `wanted`, in round-robin order.
+    /// Returns true if enough calls are in flight, counting the next one, that one endpoint could batch them.
+    pub(crate) fn are_busy(&self) -> bool {
+        let in_flight = self.given.iter().map(|one| one.batcher.in_flight());
+        in_flight.sum::<usize>() + 1 >= CALLS_MIN
+    }
+
+    /// Returns one of the connected, configured endpoints whose address is `wanted`, in round-robin order. A busy client
+    /// gets the same endpoint for a run of calls.
     pub(crate) fn next_among(&self, wanted: impl Fn(&str) -> bool) -> Option<Arc<Endpoint>> {
         let usable = |one: &&Arc<Endpoint>| wanted(&one.address) && one.is_connected();
         let usable: Vec<_> = self.given.iter().filter(usable).collect();
         if usable.is_empty() {
             return None;
         }
-        let next = self.next.fetch_add(1, Ordering::Relaxed);
+        let next = if self.are_busy() {
+            self.next_in_runs.fetch_add(1, Ordering::Relaxed) / RUN_CALLS
+        } else {
+            self.next.fetch_add(1, Ordering::Relaxed)
+        };
         Some(Arc::clone(usable[next % usable.len()]))
     }
 

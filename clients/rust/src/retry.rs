@@ -160,9 +160,12 @@ pub(crate) async fn on_key<T, F>(
 where
     F: Future<Output = Result<T, tonic::Status>> + Send,
 {
-    let replica = client.replica_for(key, budget).await;
+    let mut replica = client.replica_for(key, budget).await;
     let mut may_batch = client.inner.batching;
     let endpoints = &client.inner.endpoints;
+    if replica.is_none() && endpoints.are_busy() {
+        replica = endpoints.next_among(|_| true);
+    }
     run(
         kind,
         budget,

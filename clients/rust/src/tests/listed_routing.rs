@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::node::{Node, Reply};
 use super::{client_of, found};
+use crate::batcher::CALLS_MIN;
 use crate::{Client, ClientBuilder, proto};
 
 const LONG: Duration = Duration::from_secs(600);
@@ -96,6 +97,32 @@ async fn an_endpoint_that_may_be_a_load_balancer_keeps_its_share() {
     fetched(&client).await;
     assert_eq!(fetches(&nodes), 1);
     assert_eq!(spread(&client, &nodes, 6).await, [2, 2, 2, 0]);
+}
+
+#[tokio::test]
+async fn a_busy_client_rotates_endpoints_in_runs() {
+    for (is_routed, expected) in [(false, [1, 1, 1, 0]), (true, [0, 1, 1, 0])] {
+        let nodes = cluster().await;
+        let client = if is_routed {
+            let client = connect(&nodes, |builder| builder).await;
+            spread(&client, &nodes, 256).await;
+            fetched(&client).await;
+            client
+        } else {
+            connect(&nodes, |builder| builder.direct_routing(false)).await
+        };
+        let endpoint = client.inner.endpoints.at(&nodes[0].address).unwrap();
+        let held: Vec<_> = (1..CALLS_MIN).map(|_| endpoint.batcher.enter()).collect();
+        let runs = expected.iter().sum();
+        let mut reached = [0; 4];
+        for _ in 0..runs {
+            let run = spread(&client, &nodes, 128).await;
+            reached[run.iter().position(|&reads| reads == 128).unwrap()] += 1;
+        }
+        assert_eq!(reached, expected);
+        drop(held);
+        assert_eq!(spread(&client, &nodes, runs).await, expected);
+    }
 }
 
 #[tokio::test]
