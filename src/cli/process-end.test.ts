@@ -54,6 +54,47 @@ test('a command exits silently if its reader closes the pipe', async () => {
   expect([await end, await errors]).toEqual([[141, null], '']);
 });
 
+/**
+ * An exit listener that gives V8's background compiler a long queue, and then takes the heap far beyond its limit. The compiler's
+ * next allocation has to wait for a full collection.
+ */
+const STALL_COMPILER = `
+  import { writeSync } from 'node:fs';
+  import { setFlagsFromString } from 'node:v8';
+  import { runInNewContext } from 'node:vm';
+  setFlagsFromString('--expose-gc');
+  const gc = runInNewContext('gc');
+  setFlagsFromString('--no-expose-gc');
+  function warmUp(statements) {
+    const run = new Function('o', 'let sum = 0;' + 'sum += o.next();'.repeat(statements) + 'return sum');
+    for (let call = 0; call < 30; call++) run({ next: Date.now });
+    return run;
+  }
+  process.on('exit', () => {
+    setFlagsFromString('--external-memory-accounted-in-global-limit');
+    setFlagsFromString('--heap-growing-percent=10');
+    setFlagsFromString('--baseline-batch-compilation-threshold=1000000000');
+    globalThis.kept = Array.from({ length: 40 }, (_, index) => warmUp(2000 + index));
+    gc();
+    writeSync(2, 'stalling the compiler');
+    setFlagsFromString('--baseline-batch-compilation-threshold=1');
+    warmUp(10);
+    kept.push(new Array(3 * 2 ** 20));
+    gc({ type: 'minor' });
+    kept.push(Buffer.allocUnsafeSlow(60 * 2 ** 20));
+  });`;
+
+test('the process exits while a compiler thread is waiting for a garbage collection', async () => {
+  const preload = `data:text/javascript,${encodeURIComponent(STALL_COMPILER)}`;
+  const child = spawn(process.execPath, ['--import', preload, MAIN, '--version'], {
+    stdio: ['ignore', 'ignore', 'pipe'],
+    timeout: 120_000,
+    killSignal: 'SIGKILL',
+  });
+  const [errors, end] = await Promise.all([errorsOf(child), once(child, 'close')]);
+  expect([end, errors]).toEqual([[0, null], expect.stringContaining('stalling the compiler')]);
+});
+
 test('Ctrl-C during a write prints how to retry it', async () => {
   node.hangs = true;
   const child = kindred(['put', 'k', 'v'], 'pipe');
