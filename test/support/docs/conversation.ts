@@ -32,15 +32,19 @@ export class Conversation {
   }
 
   /** Waits for a line at or after `from` that satisfies `isLast`, and returns the lines before it. */
-  async until(isLast: (line: string) => boolean, from: number): Promise<readonly string[]> {
-    const deadline = AbortSignal.timeout(stepMs);
+  async until(
+    isLast: (line: string) => boolean,
+    from: number,
+    timeoutMs: number = stepMs,
+  ): Promise<readonly string[]> {
+    const deadline = AbortSignal.timeout(timeoutMs);
     for (let index = from; ; ) {
       while (index < this.lines.length) {
         if (isLast(this.lines[index] as string)) return this.lines.slice(from, index);
         index++;
       }
       const printed = this.lines.slice(from).join('\n');
-      if (deadline.aborted) throw new Error(`timed out after ${stepMs} ms; output so far:\n${printed}`);
+      if (deadline.aborted) throw new Error(`timed out after ${timeoutMs} ms; output so far:\n${printed}`);
       if (this.process.exitCode !== null) throw new Error(`the process exited; output:\n${printed}`);
       await new Promise<void>((resolve) => {
         this.#wake = resolve;

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import { freePortBase } from '../../../tools/free-ports.ts';
 import { Conversation } from './conversation.ts';
+import { Shell } from './shell.ts';
 import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
 
 const withinMs = 60_000;
@@ -28,9 +29,8 @@ export class PageExamples {
   readonly #portBase: number;
   readonly #data: string;
   readonly #cluster: Conversation;
-  readonly #shell: Conversation;
+  readonly #shell: Shell;
   readonly #bindings = new Bindings();
-  #marks = 0;
 
   private constructor(page: PageOptions, portBase: number) {
     this.#page = page;
@@ -40,7 +40,7 @@ export class PageExamples {
     this.#cluster = new Conversation(process.execPath, ['src/main.ts', 'dev', '--commands', ...nodes], {
       NO_COLOR: '1',
     });
-    this.#shell = new Conversation('bash', ['--norc'], {
+    this.#shell = new Shell({
       KINDRED_ENDPOINT: `127.0.0.1:${portBase}`,
       NO_COLOR: '1',
       npm_config_loglevel: 'error',
@@ -60,24 +60,18 @@ export class PageExamples {
   }
 
   async stop(): Promise<void> {
-    // Stop the nodes that the page started in the background.
-    await this.#say('kill $(jobs -p) 2>/dev/null; wait');
-    await this.#shell.end('SIGKILL');
-    await this.#cluster.end('SIGTERM');
-    rmSync(this.#data, { recursive: true, force: true });
-  }
-
-  async #say(command: string): Promise<string> {
-    const from = this.#shell.lines.length;
-    const mark = `end-of-command-${++this.#marks}`;
-    this.#shell.say(`{ ${command}\n} 2>&1 </dev/null; printf '\\n%s\\n' ${mark}`);
-    return (await this.#shell.until((line) => line === mark, from)).join('\n').trimEnd();
+    try {
+      await this.#shell.stop();
+    } finally {
+      await this.#cluster.end('SIGTERM');
+      rmSync(this.#data, { recursive: true, force: true });
+    }
   }
 
   async #runInShell(step: TranscriptStep): Promise<void> {
     const deadlineMs = performance.now() + withinMs;
     for (;;) {
-      const output = this.#toPage(await this.#say(this.#toCluster(this.#bindings.apply(step.command))));
+      const output = this.#toPage(await this.#shell.run(this.#toCluster(this.#bindings.apply(step.command))));
       const bindings = this.#bindings.copy();
       const problem = mismatch(step.expected, output, bindings);
       if (problem === undefined) {
