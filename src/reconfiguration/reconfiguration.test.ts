@@ -314,7 +314,7 @@ test('a plan warns about lost keys even while the replication factor is being ra
   expect(plan.kind === 'planned' && plan.notes.join()).toContain('their keys will be lost');
 });
 
-test('does not report that a bucket exists if an earlier attempt may have created it', async () => {
+test('a creation succeeds if its votes time out and the voters finish it', async () => {
   const cluster = await ReconfiguringCluster.of('n1 n2 n3');
   await cluster.join('n4');
   cluster.member('n4').isDone = false;
@@ -334,9 +334,6 @@ test('does not report that a bucket exists if an earlier attempt may have create
   const { layout, reconfiguration } = cluster.member('n3');
   const bucket = { ...(layout.buckets.get('default') as Bucket), name: 'sessions' };
   const outcome = await cluster.outcomeOf(reconfiguration.administration.createBucket(bucket));
-  expect(outcome).toMatchObject({
-    cause: 'unreachable',
-    reason: expect.stringContaining('It may still take effect'),
-  });
+  expect(outcome).toMatchObject({ kind: 'decided' });
   expect(layout.buckets.has('sessions')).toBe(true);
 });

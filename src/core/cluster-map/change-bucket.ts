@@ -47,6 +47,12 @@ export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
   return withBuckets(map, (buckets) => [...buckets, bucket].sort((a, b) => (a.name < b.name ? -1 : 1)));
 }
 
+/** Returns true if the map has a bucket with this name and exactly these settings. */
+export function hasBucket(map: ClusterMap, bucket: Bucket): boolean {
+  const textOf = (each: Bucket): string => JSON.stringify(each, Object.keys(each).sort());
+  return map.present.buckets.some((each) => each.name === bucket.name && textOf(each) === textOf(bucket));
+}
+
 export function changeBucket(
   map: ClusterMap,
   name: string,

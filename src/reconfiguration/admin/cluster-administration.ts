@@ -8,6 +8,7 @@ import {
   type BucketSettings,
   changeBucket,
   deleteBucket,
+  hasBucket,
 } from '../../core/cluster-map/change-bucket.ts';
 import { type ChangeRequest, planChange } from '../../core/cluster-map/change-plan.ts';
 import { abortChange, beginChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
@@ -172,8 +173,16 @@ export class ClusterAdministration implements Administration {
     };
   }
 
-  createBucket(bucket: Bucket): Promise<DecidedMap | Rejection> {
-    return this.#changeMap((map) => addBucket(map, bucket));
+  async createBucket(bucket: Bucket): Promise<DecidedMap | Rejection> {
+    const outcome = await this.#changeMap((map, mayBeApplied) =>
+      // Either an earlier attempt or an identical request created the bucket, and both count as success.
+      mayBeApplied && hasBucket(map, bucket) ? { kind: 'unchanged' } : addBucket(map, bucket),
+    );
+    // A caller that loses a race uses the bucket next, possibly before the winner has notified every member.
+    const { map } = this.#deps.layout;
+    if (outcome.kind === 'refused' && map.present.buckets.some(({ name }) => name === bucket.name))
+      await this.#distribute(map);
+    return outcome;
   }
 
   updateBucket(name: string, settings: BucketSettings): Promise<DecidedMap | Rejection> {
@@ -204,23 +213,39 @@ export class ClusterAdministration implements Administration {
     return this.#changeMap((map) => mapWithAccess(map, changes, keepsAdministering, ifMapNumber));
   }
 
-  async #changeMap(change: (map: ClusterMap) => BucketChange): Promise<DecidedMap | Rejection> {
+  /** `mayBeApplied` tells `change` that the map may already contain the result of an earlier attempt. */
+  async #changeMap(
+    change: (map: ClusterMap, mayBeApplied: boolean) => BucketChange,
+  ): Promise<DecidedMap | Rejection> {
     let outcome: DecidedMap | Rejection | undefined;
     /** The error from an earlier attempt that may or may not have taken effect. */
     let open: Rejection | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const { map } = this.#deps.layout;
-      const changed = change(map);
-      // If an earlier attempt took effect, it may be the cause of this rejection (for example, "bucket already exists"). In that
+      const changed = change(map, open !== undefined);
+      // If an earlier attempt took effect, it may be the cause of this rejection (for example, "bucket does not exist"). In that
       // case, report that the outcome is unknown.
       if (changed.kind === 'refused') return open ?? changed;
-      if (changed.kind === 'unchanged') return { kind: 'decided', map };
+      if (changed.kind === 'unchanged') {
+        await this.#distribute(map);
+        return { kind: 'decided', map };
+      }
       outcome = await this.#decide(changed.map);
       if (outcome.kind === 'refused' && outcome.mayFollow === true) open = outcome;
       // Retry only if a different map was chosen.
       if (outcome.kind === 'decided' || this.#deps.layout.map === map) return outcome;
     }
     return outcome ?? rejected('unreachable', 'other changes were decided first; try again');
+  }
+
+  /** Waits until every available member has a map that another request may still be distributing. */
+  async #distribute(map: ClusterMap): Promise<void> {
+    // Each member builds the first map from its own configuration.
+    if (map.number === 1) return;
+    await this.#deps.next.notify(
+      map,
+      membersOf(map).map(({ id }) => id),
+    );
   }
 
   async #decide(draft: MapDraft): Promise<DecidedMap | Rejection> {
@@ -240,6 +265,11 @@ export class ClusterAdministration implements Administration {
       return mayFollow ? { ...rejection, mayFollow } : rejection;
     }
     if (outcome.isOwn) return { kind: 'decided', map: outcome.map };
+    if (outcome.mayIncludeOwn) {
+      const reason =
+        'other changes were decided at the same time, and this one may have taken effect; check the status before you try again';
+      return { ...rejected('unreachable', reason), mayFollow: true };
+    }
     return rejected('state', 'another change was decided first; check the status and plan again');
   }
 

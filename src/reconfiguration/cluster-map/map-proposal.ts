@@ -13,7 +13,8 @@ import type { MapVoter } from './map-voter.ts';
 
 /** The result of a proposal. The chosen map may differ from the proposed one. */
 export type ProposalOutcome =
-  | { readonly kind: 'decided'; readonly map: ClusterMap }
+  /** `mayIncludeOwn` means that `map` is a later version, and that the proposed map may have been chosen before it. */
+  | { readonly kind: 'decided'; readonly map: ClusterMap; readonly mayIncludeOwn: boolean }
   /**
    * `reason` lists the missing votes. `mayFollow` means that a voter may have accepted the map, so it may still be chosen later.
    */
@@ -46,8 +47,9 @@ export async function proposeMap(
     const count = new BallotCount(ballot, electorate, text);
     const round = new BallotRound({ ask: deps.ask, present, number: next.number, electorate, count });
     const map = await round.run();
-    if (map !== undefined) return { kind: 'decided', map };
     mayFollow ||= round.asksFor === text;
+    if (map !== undefined)
+      return { kind: 'decided', map, mayIncludeOwn: mayFollow && map.number > next.number };
     // No competing proposer preempted this ballot, so retrying with a higher one would fail in the same way.
     if (round.heard <= ballot) return { kind: 'undecided', reason: round.problems, mayFollow };
     heard = round.heard;

@@ -28,8 +28,13 @@ export interface NextMapDependencies {
 }
 
 export type NextMapOutcome =
-  /** `isOwn` is true if the chosen map is the one that this node proposed. */
-  | { readonly kind: 'decided'; readonly map: ClusterMap; readonly isOwn: boolean }
+  /** `isOwn` is true if the chosen map is the one that this node proposed. For `mayIncludeOwn`, see `ProposalOutcome`. */
+  | {
+      readonly kind: 'decided';
+      readonly map: ClusterMap;
+      readonly isOwn: boolean;
+      readonly mayIncludeOwn: boolean;
+    }
   | { readonly kind: 'undecided'; readonly reason: string; readonly mayFollow: boolean };
 
 const decidedMeanwhile: NextMapOutcome = {
@@ -91,7 +96,7 @@ export class NextMap {
       ),
       keeper.take(map).then(() => this.notify(map, without(now, were))),
     ]);
-    return { kind: 'decided', map, isOwn: encodeMap(map) === encodeMap(next) };
+    return { ...outcome, isOwn: encodeMap(map) === encodeMap(next) };
   }
 
   /**
