@@ -36,7 +36,9 @@ function useBed(isSecure: boolean): void {
 async function play(clients: readonly Language[], cases: readonly Case[], skip: () => void): Promise<void> {
   const { results, leftOut } = await runClients(clients, bed, cases);
   const required = leftOut.filter(({ client }) => isRequired || client === 'typescript');
-  expect(failureText(results, required)).toBe('');
+  // Vitest truncates the values in an assertion's message, and CI shows only the first lines, so the message is one complete line.
+  const failures = failureText(results, required).trim();
+  if (failures !== '') expect.fail(failures.replaceAll(/\s*\n\s*/g, ' | '));
   process.stderr.write(failureText([], leftOut));
   if (results.length === 0) skip();
 }
@@ -56,7 +58,7 @@ describe('in plaintext', () => {
     const wrong = results.filter(
       ({ status }) => status === 'failed' || (isRequired && status === 'left out'),
     );
-    expect(wrong).toEqual([]);
+    expect(wrong, JSON.stringify(wrong)).toEqual([]);
   });
 });
 
