@@ -1,6 +1,6 @@
 /**
- * A fake server that responds to get, put and delete from a script, and records the requests. It simulates conditions that are hard
- * to produce on real nodes, such as a full disk, overload or a series of failures.
+ * A fake server that responds to Get, Put, Delete, GetBucket and CreateBucket from a script, and records the requests. It simulates
+ * conditions that are hard to produce on real nodes, such as a full disk, overload or a series of failures.
  */
 
 import {
@@ -12,6 +12,8 @@ import {
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js';
+import { GetBucketRequest, GetBucketResponse } from '../../src/gen/kindred/v1/bucket.ts';
+import { CreateBucketRequest, CreateBucketResponse } from '../../src/gen/kindred/v1/cluster.ts';
 import {
   DeleteRequest,
   DeleteResponse,
@@ -111,7 +113,7 @@ export class ScriptedNode {
       request: { decode(bytes: Uint8Array): Request },
       response: { encode(message: Response): { finish(): Uint8Array } },
     ): MethodDefinition<Request, Response> => ({
-      path: `/kindred.v1.KeyValueService/${name}`,
+      path: `/kindred.v1.${name}`,
       requestStream: false,
       responseStream: false,
       requestDeserialize: (bytes) => request.decode(bytes),
@@ -122,9 +124,11 @@ export class ScriptedNode {
       },
     });
     const service = {
-      get: method('Get', GetRequest, GetResponse),
-      put: method('Put', PutRequest, PutResponse),
-      delete: method('Delete', DeleteRequest, DeleteResponse),
+      get: method('KeyValueService/Get', GetRequest, GetResponse),
+      put: method('KeyValueService/Put', PutRequest, PutResponse),
+      delete: method('KeyValueService/Delete', DeleteRequest, DeleteResponse),
+      getBucket: method('BucketService/GetBucket', GetBucketRequest, GetBucketResponse),
+      createBucket: method('ClusterService/CreateBucket', CreateBucketRequest, CreateBucketResponse),
     };
     const dot = { replica: 1, epoch: 1, counter: 1 };
     const written = { context, dot, report, versionsHeld: 1 };
@@ -135,17 +139,21 @@ export class ScriptedNode {
         this.#response('Put', call, PutResponse.fromPartial(written), done),
       delete: (call: Call<DeleteRequest>, done: sendUnaryData<DeleteResponse>) =>
         this.#response('Delete', call, DeleteResponse.fromPartial(written), done),
+      getBucket: (call: Call<GetBucketRequest>, done: sendUnaryData<GetBucketResponse>) =>
+        this.#response('GetBucket', call, GetBucketResponse.fromPartial({ bucket: call.request }), done),
+      createBucket: (call: Call<CreateBucketRequest>, done: sendUnaryData<CreateBucketResponse>) =>
+        this.#response('CreateBucket', call, { mapNumber: 2 }, done),
     };
     this.#server.addService(service, implementation);
   }
 
   #response<T>(
     method: string,
-    { request, metadata }: Call<GetRequest | PutRequest | DeleteRequest>,
+    { request, metadata }: Call<GetRequest | PutRequest | DeleteRequest | GetBucketRequest>,
     response: T,
     done: sendUnaryData<T>,
   ): void {
-    const { options } = request;
+    const options = 'options' in request ? request.options : undefined;
     const { requestId, retry } =
       options !== undefined && 'requestId' in options ? options : { requestId: [], retry: false };
     const nowMs = performance.now();

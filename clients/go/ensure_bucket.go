@@ -124,6 +124,10 @@ func (c *Client) EnsureBucket(ctx context.Context, name string, settings BucketS
 			}
 			_ = sleep(ctx, backoff(tries)) // If ctx is done, the next lookup reports that.
 		default:
+			// errors.As finds the first error, which must not claim that nothing was applied.
+			if errors.Is(failed, ErrOutcomeUnknown) {
+				return false, errors.Join(failed, err)
+			}
 			return false, errors.Join(err, failed)
 		}
 	}

@@ -21,6 +21,8 @@ use crate::{
 const TIMEOUT_MIN: Duration = Duration::from_secs(30);
 const PAUSE_FIRST: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A node uses `FailedPrecondition` both for a lost race and for permanent problems, so the client accepts only this many.
+const REJECTIONS_MAX: u32 = 8;
 
 /// A request for a bucket to exist, created by [`Client::ensure_bucket`]. Use `.await` to run it.
 #[derive(Clone, Debug)]
@@ -146,6 +148,7 @@ impl EnsureBucket {
         let inner = &self.client.inner;
         let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         let mut is_unknown = false;
+        let mut rejections = 0;
         loop {
             let outcome = Some(if is_unknown {
                 Outcome::Unknown
@@ -173,7 +176,14 @@ impl EnsureBucket {
             };
             is_unknown |= error.outcome() == Some(Outcome::Unknown);
             let delay = backoff.next_delay();
-            if !may_succeed_later(&error) || Instant::now() + delay >= deadline {
+            let may_succeed_later = match error.code() {
+                Code::FailedPrecondition => {
+                    rejections += 1;
+                    rejections < REJECTIONS_MAX
+                }
+                code => code == Code::Aborted || error.is_transient(),
+            };
+            if !may_succeed_later || Instant::now() + delay >= deadline {
                 return Err(error.after(1, is_unknown));
             }
             sleep(delay).await;
@@ -229,15 +239,6 @@ impl EnsureBucket {
         }
         Ok(())
     }
-}
-
-/// Returns true if the creation failed temporarily or lost a race with another change to the cluster map. The server
-/// has no error reason for a lost race, so this function checks the message.
-fn may_succeed_later(error: &Error) -> bool {
-    let is_lost_race = ["already exists", "decided first"]
-        .iter()
-        .any(|text| error.message().contains(text));
-    is_lost_race || error.is_transient() || error.code() == Code::Aborted
 }
 
 async fn create_bucket(

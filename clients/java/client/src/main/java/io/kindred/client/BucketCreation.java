@@ -36,11 +36,18 @@ final class BucketCreation {
   /** How long to keep trying while other changes to the cluster map are decided first. */
   private static final Duration RACE_TIMEOUT = Duration.ofSeconds(30);
 
+  /**
+   * A node uses FAILED_PRECONDITION both for a lost race and for permanent problems, so the client
+   * accepts only this many.
+   */
+  private static final int REJECTIONS_MAX = 8;
+
   private final Engine engine;
   private final String name;
   private final BucketSettings settings;
   private final GetBucketRequest lookup;
   private final long deadlineNanos = System.nanoTime() + RACE_TIMEOUT.toNanos();
+  private int rejections;
 
   BucketCreation(Engine engine, String name, BucketSettings settings) {
     if (name.isEmpty()) {
@@ -55,15 +62,19 @@ final class BucketCreation {
   /** Returns true if the server confirmed that this call created the bucket. */
   boolean run() {
     boolean created = false;
+    WriteOutcome outcome = WriteOutcome.NOT_APPLIED;
     for (int round = 0; !created && !exists(); round++) {
       try {
         Blocking.call(this::create);
         created = true;
       } catch (KindredException e) {
-        if (!mayBeRace(e) || isLate()) {
-          throw e;
+        if (e.outcome() == WriteOutcome.UNKNOWN) {
+          outcome = WriteOutcome.UNKNOWN;
         }
-        Blocking.pause(round, e.outcome());
+        if (!shouldRetry(e) || isLate()) {
+          throw outcome == WriteOutcome.UNKNOWN && e.outcome() != outcome ? uncertain(e) : e;
+        }
+        Blocking.pause(round, outcome);
       }
     }
     engine.pool().all().forEach(this::awaitAt);
@@ -119,12 +130,24 @@ final class BucketCreation {
         .start();
   }
 
-  /** The server has no error reasons for these rejections, so only the message identifies them. */
-  private static boolean mayBeRace(KindredException error) {
-    return error.code() == Status.Code.UNAVAILABLE
-        || error.code() == Status.Code.DEADLINE_EXCEEDED
-        || error.getMessage().contains("already exists")
-        || error.getMessage().contains("decided first");
+  /** A node returns ABORTED if a vote fails because proposals compete or nodes stall. */
+  private boolean shouldRetry(KindredException error) {
+    return switch (error.code()) {
+      case ABORTED, UNAVAILABLE, DEADLINE_EXCEEDED -> true;
+      case FAILED_PRECONDITION -> ++rejections < REJECTIONS_MAX;
+      default -> false;
+    };
+  }
+
+  private static KindredException uncertain(KindredException error) {
+    KindredException result =
+        new KindredException(
+            "an earlier attempt may have created the bucket, and the last one failed: "
+                + error.getMessage(),
+            error.code(),
+            WriteOutcome.UNKNOWN);
+    result.addSuppressed(error);
+    return result;
   }
 
   /** Waits until a node has the bucket. A node that is down gets the bucket when it returns. */
