@@ -25,7 +25,7 @@ const (
 	// batchingCallsMin is the number of calls in flight to an endpoint at which batching starts. With fewer, most messages
 	// would carry a single call, which saves the node nothing.
 	batchingCallsMin = 8
-	// batchedCallsMax stays below the number of operations at which a node stops reading from a stream, which is 1,024
+	// batchedCallsMax stays below the number of operations that a node runs at once for one stream, which is 1,024
 	// by default. Slow calls therefore can't block the calls behind them.
 	batchedCallsMax = 512
 	// Larger requests and responses would delay the calls behind them, and gain little from batching.

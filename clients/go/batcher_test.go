@@ -292,3 +292,26 @@ func TestBatchingDefaults(t *testing.T) {
 		}
 	}
 }
+
+func TestBusyClientRotatesEndpointsInRuns(t *testing.T) {
+	c := dialNodes(t, []*fakeNode{startBatchingNode(t).fakeNode, startBatchingNode(t).fakeNode, startBatchingNode(t).fakeNode})
+	switches := func(calls int) (count int, used map[*endpoint]bool) {
+		used = make(map[*endpoint]bool)
+		last := c.endpoints.next(nil)
+		for range calls {
+			e := c.endpoints.next(nil)
+			if e != last {
+				count++
+			}
+			used[e], last = true, e
+		}
+		return count, used
+	}
+	if count, _ := switches(6); count != 6 {
+		t.Errorf("an idle client switched endpoints %d times in 6 calls", count)
+	}
+	c.endpoints.all[0].batcher.inFlight.Add(batchingCallsMin)
+	if count, used := switches(3 * callsPerRun); count != 3 || len(used) != 3 {
+		t.Errorf("a busy client switched %d times among %d endpoints, want 3 and 3", count, len(used))
+	}
+}

@@ -90,8 +90,7 @@ func dialAll(addresses []string, o *options) (*endpoints, error) {
 func (es *endpoints) next(last *endpoint) *endpoint {
 	var start int
 	if last == nil {
-		// Take the remainder before converting, because the counter can overflow a 32-bit int.
-		start = int(es.cursor.Add(1) % uint32(len(es.all)))
+		start = es.position(len(es.all))
 	} else {
 		start = slices.Index(es.all, last) + 1
 	}
@@ -111,6 +110,26 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 		}
 	}
 	return best
+}
+
+// callsPerRun is the number of consecutive calls that a busy client sends to one endpoint. Spreading a burst of calls
+// over all endpoints would shrink every batch, both in the client and in the nodes.
+const callsPerRun = 128
+
+// position returns the next round-robin position among count choices. It advances on every call, or once per run of
+// calls while the client is busy enough to batch them.
+func (es *endpoints) position(count int) int {
+	var inFlight int32
+	for _, e := range es.all {
+		if e.batcher != nil {
+			inFlight += e.batcher.inFlight.Load()
+		}
+	}
+	step := uint32(callsPerRun)
+	if inFlight >= batchingCallsMin {
+		step = 1
+	}
+	return int(es.cursor.Add(step)/callsPerRun) % count
 }
 
 // nextForWatch spreads watches evenly, because each node limits their number. Unlike next, it doesn't skip endpoints that

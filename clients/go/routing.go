@@ -162,7 +162,7 @@ func (r *routing) listedReplica(known *placement, key Key, last *endpoint) *endp
 	if len(usable) == 0 || len(usable) == len(r.client.endpoints.all) {
 		return nil
 	}
-	return usable[r.client.endpoints.cursor.Add(1)%uint32(len(usable))]
+	return usable[r.client.endpoints.position(len(usable))]
 }
 
 // usable returns any reachable node except the endpoint of the previous attempt (last), or nil if there is none.
