@@ -428,7 +428,7 @@ export const settings = z.strictObject({
      * @default up to 256 MiB, depending on `memory.budget_bytes`
      */
     bytes_in_flight_max: integer(mib, 64 * gib).optional(),
-    /** The maximum number of operations in flight on one `Pipeline` stream. At the limit, the node stops reading from the stream. */
+    /** The maximum number of operations in flight on one `Pipeline` stream. Further operations wait until these complete. */
     pipeline_operations_max: integer(1, 100_000).default(1024),
   }),
 
