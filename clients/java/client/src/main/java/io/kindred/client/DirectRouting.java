@@ -39,7 +39,6 @@ final class DirectRouting {
   private final Engine engine;
   private final Mode mode;
   private final AtomicInteger misses = new AtomicInteger();
-  private final AtomicInteger cursor = new AtomicInteger();
   private final Map<String, Table> tables = new ConcurrentHashMap<>();
 
   DirectRouting(Engine engine, Mode mode) {
@@ -48,16 +47,16 @@ final class DirectRouting {
   }
 
   /** Returns the endpoint for a first attempt, or empty if any endpoint will do. */
-  Optional<Endpoint> replica(Key key) {
+  Optional<Endpoint> replica(Key key, boolean busy) {
     return switch (mode) {
       case OFF -> Optional.empty();
-      case LISTED -> listedReplica(key);
+      case LISTED -> listedReplica(key, busy);
       case ALL_NODES -> firstReplica(key);
     };
   }
 
   /** Picks a connected replica in round-robin order, so that a hot key doesn't load one node. */
-  private Optional<Endpoint> listedReplica(Key key) {
+  private Optional<Endpoint> listedReplica(Key key, boolean busy) {
     String bucket = key.place().bucket();
     Table table = tables.get(bucket);
     Placement placement = table == null ? null : table.placement;
@@ -78,7 +77,7 @@ final class DirectRouting {
             .toList();
     return usable.isEmpty()
         ? Optional.empty()
-        : Optional.of(usable.get(Math.floorMod(cursor.getAndIncrement(), usable.size())));
+        : Optional.of(usable.get(Math.floorMod(engine.pool().position(busy), usable.size())));
   }
 
   /**

@@ -10,7 +10,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.Stream;
 
 /**
@@ -19,6 +19,9 @@ import java.util.stream.Stream;
  */
 final class EndpointPool {
 
+  /** How many consecutive calls a busy client sends to one endpoint. */
+  static final int RUN_CALLS = 128;
+
   private final List<Endpoint> seeds;
 
   /** The seeds and the nodes that direct routing has discovered. */
@@ -26,7 +29,7 @@ final class EndpointPool {
 
   private final Connector connector;
   private final ScheduledExecutorService timer;
-  private final AtomicInteger cursor = new AtomicInteger();
+  private final AtomicLong cursor = new AtomicLong();
   private volatile boolean closed;
 
   EndpointPool(List<String> addresses, Connector connector, ScheduledExecutorService timer) {
@@ -62,10 +65,15 @@ final class EndpointPool {
    * @param last the previous attempt's endpoint, which is reused only as a last resort, or null
    */
   Endpoint next(Endpoint last) {
+    return next(last, false);
+  }
+
+  /** Like {@link #next(Endpoint)}, but rotates in runs if the client is busy. */
+  Endpoint next(Endpoint last, boolean busy) {
     if (closed) {
       throw Status.UNAVAILABLE.withDescription("the client is closed").asRuntimeException();
     }
-    int start = cursor.getAndIncrement();
+    long start = position(busy);
     Endpoint connecting = null;
     Endpoint any = null;
     for (int i = 0; i < seeds.size(); i++) {
@@ -94,6 +102,14 @@ final class EndpointPool {
       return connecting;
     }
     return any != null ? any : last;
+  }
+
+  /**
+   * Returns the round-robin position for a call. A busy client rotates in runs, because spreading
+   * each burst of calls over all endpoints would make every batch smaller.
+   */
+  long position(boolean busy) {
+    return cursor.getAndAdd(busy ? 1 : RUN_CALLS) / RUN_CALLS;
   }
 
   /**

@@ -12,6 +12,7 @@ import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
@@ -28,6 +29,7 @@ final class Engine {
   private final DirectRouting routing;
   private final Optional<Batcher.Settings> batching;
   private final Executor results = new BurstExecutor(this::execute);
+  private final AtomicInteger batchable = new AtomicInteger();
   private final DefaultLevels levels = new DefaultLevels();
 
   Engine(
@@ -72,6 +74,11 @@ final class Engine {
   /** Returns the batching settings, or empty if batching is off. */
   Optional<Batcher.Settings> batching() {
     return batching;
+  }
+
+  /** Returns the count of batchable first attempts in flight, over all endpoints. */
+  AtomicInteger batchable() {
+    return batchable;
   }
 
   /** Returns the executor that completes batched calls. */
@@ -203,13 +210,18 @@ final class Engine {
    * @param last the previous attempt's endpoint, or null for the first attempt
    */
   Endpoint choose(Optional<Key> key, Endpoint last) {
+    return choose(key, last, false);
+  }
+
+  /** Chooses an endpoint, and rotates in runs if the client is busy enough to batch the call. */
+  Endpoint choose(Optional<Key> key, Endpoint last, boolean busy) {
     if (key.isPresent() && last == null) {
-      Optional<Endpoint> replica = routing.replica(key.get());
+      Optional<Endpoint> replica = routing.replica(key.get(), busy);
       if (replica.isPresent()) {
         return replica.get();
       }
     }
-    return pool.next(last);
+    return pool.next(last, busy);
   }
 
   /** Records the map version that a response reported. */

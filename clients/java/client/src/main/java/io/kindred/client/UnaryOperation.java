@@ -157,13 +157,16 @@ final class UnaryOperation<Q, R, T> {
 
     void begin() {
       // Retries are never batched, so a problem with streams costs a call at most one attempt.
-      boolean first = endpoint == null;
-      endpoint = pinned ? endpoint : engine.choose(key, endpoint);
+      boolean batchable =
+          endpoint == null && engine.batching().isPresent() && BatchedCall.supports(method);
+      boolean inRuns = batchable && engine.batchable().get() + 1 >= Batcher.CALLS_MIN;
+      endpoint = pinned ? endpoint : engine.choose(key, endpoint, inRuns);
       attempts.begin();
       outgoing = attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request);
-      if (first && engine.batching().isPresent() && BatchedCall.supports(method)) {
+      if (batchable) {
         Batcher batcher = endpoint.batcher(engine.batching().get());
         counted.set(batcher);
+        engine.batchable().incrementAndGet();
         busy = batcher.enter() ? batcher : null;
       }
       if (busy == null || !batch()) {
@@ -219,6 +222,7 @@ final class UnaryOperation<Q, R, T> {
       Batcher batcher = counted.getAndSet(null);
       if (batcher != null) {
         batcher.leave();
+        engine.batchable().decrementAndGet();
       }
     }
 

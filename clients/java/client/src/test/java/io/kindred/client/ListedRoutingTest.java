@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 
 import io.grpc.ConnectivityState;
+import io.grpc.Status;
 import io.grpc.inprocess.InProcessChannelBuilder;
 import io.kindred.v1.GetPlacementResponse;
 import io.kindred.v1.PlacementNode;
@@ -88,6 +89,29 @@ class ListedRoutingTest {
       client.locate(KEY);
       assertEquals(expected, putsPerNode(client, 12));
       assertEquals(3, client.async().engine().pool().all().size());
+    }
+  }
+
+  @ParameterizedTest
+  @CsvSource({"0123, 256 256 0 0, 512", "0133, 128 128 128 0, 384"})
+  void aBusyClientRotatesInRuns(String advertised, String expected, int puts) {
+    advertise(advertised);
+    for (ScriptedNode node : nodes) {
+      // Gets stay in flight. Puts stay unary, because the node rejects pipelines.
+      node.onGet = (request, observer) -> {};
+      node.onPipeline =
+          results -> {
+            throw Status.UNIMPLEMENTED.asRuntimeException();
+          };
+    }
+    try (KindredClient client = builder().build()) {
+      client.locate(KEY);
+      for (int i = 1; i < Batcher.CALLS_MIN; i++) {
+        client.async().get(KEY);
+      }
+      String run = putsPerNode(client, EndpointPool.RUN_CALLS);
+      assertEquals(List.of("0", "0", "0", "128"), Stream.of(run.split(" ")).sorted().toList());
+      assertEquals(expected, putsPerNode(client, puts));
     }
   }
 
