@@ -7,6 +7,8 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { fillOnce, type InterleavedOptions } from '../interleaved.ts';
+import { install } from '../real-clients/install.ts';
+import { type Figures, LoadProgram, uniformJob } from '../real-clients/load-program.ts';
 import { median } from '../report/median.ts';
 import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
@@ -46,16 +48,28 @@ const rows: Readonly<Record<string, LoadSpec>> = {
   'pipelined put QUORUM': { ...pipelined, ...put },
 };
 
+/** The share of puts in each row of the Go client. These rows cover request IDs, automatic batching and the rotation of endpoints. */
+const goRows: Readonly<Record<string, number>> = { 'Go client get': 0, 'Go client put': 100 };
+
 /** The approximate time limit for a check. A machine that needs longer is too busy to give a reliable result. */
 const checkMsMax = 100_000;
 const roundsMin = 3;
 
 /** Returns exit code 1 if a ratio has regressed. */
 export async function runRatios(session: Session, options: RatiosOptions): Promise<number> {
+  const installation = await install('go');
+  if (installation.kind === 'no-toolchain') {
+    if (options.write) throw new Error(`${installation.advice} to write the ratios of the Go client`);
+    say(`skipping the Go client; ${installation.advice} to measure it`);
+  }
+  using go =
+    installation.kind === 'installed'
+      ? new LoadProgram(installation.command, 'kindred', await session.kindred())
+      : undefined;
   const untilMs = options.check ? performance.now() + checkMsMax : Number.POSITIVE_INFINITY;
   const committed = options.check ? await committedRatios() : undefined;
   const rounds: Ratios[] = [];
-  await addRounds(session, options, { rounds, prime: true, untilMs });
+  await addRounds(session, options, go, { rounds, prime: true, untilMs });
   if (rounds.length < Math.min(roundsMin, options.rounds)) {
     say(`inconclusive: this machine is too busy to complete ${roundsMin} valid rounds`);
     // No regression was found, but there are no ratios to write either.
@@ -65,7 +79,7 @@ export async function runRatios(session: Session, options: RatiosOptions): Promi
   if (fallen.length > 0) {
     // Measure again, so that a few seconds of unrelated load don't fail the check.
     notify(`measuring again because of ${fallen.join(', ')}`);
-    await addRounds(session, options, { rounds, prime: false, untilMs });
+    await addRounds(session, options, go, { rounds, prime: false, untilMs });
     fallen = committed === undefined ? [] : fallenRatios(medianRatios(rounds), committed);
   }
   const ratios = medianRatios(rounds);
@@ -113,6 +127,7 @@ export function medianRatios(rounds: readonly Ratios[]): Ratios {
 async function addRounds(
   session: Session,
   options: InterleavedOptions,
+  go: LoadProgram | undefined,
   into: { readonly rounds: Ratios[]; readonly prime: boolean; readonly untilMs: number },
 ): Promise<void> {
   const [kindred, bare] = [await session.kindred(), await session.cluster('bare')];
@@ -122,9 +137,15 @@ async function addRounds(
     if (into.prime) await load(kindred, spec, { ...options, windowMs: primeMs });
   }
   if (into.prime) await load(bare, floor, { ...options, windowMs: primeMs });
+  const goLoad = { bucket: 'default', keys: plainLoad.keys };
+  if (into.prime) await go?.warmUp(session.directory, { ...goLoad, seconds: primeMs / 1000 });
+  const runGo =
+    go &&
+    ((putPercent: number): Promise<Figures> =>
+      go.run(uniformJob(session.directory, { ...goLoad, seconds: options.windowMs / 1000, putPercent }), 0));
   for (let round = 1; round <= options.rounds; round++) {
     if (performance.now() > into.untilMs) return;
-    const ratios = await oneRound(kindred, bare, options);
+    const ratios = await oneRound(kindred, bare, options, runGo);
     if (ratios !== undefined) into.rounds.push(ratios);
     notify(
       `round ${round} of ${options.rounds}${ratios === undefined ? ': discarded because nodes rejected calls' : ''}`,
@@ -137,6 +158,7 @@ async function oneRound(
   kindred: Cluster,
   bare: Cluster,
   options: InterleavedOptions,
+  runGo: ((putPercent: number) => Promise<Figures>) | undefined,
 ): Promise<Ratios | undefined> {
   const ratios: Record<string, number> = {};
   const under = await load(bare, floor, options);
@@ -147,6 +169,12 @@ async function oneRound(
     const wrong = Object.keys(figures.failuresByCode).filter((code) => code !== rejectedCode);
     if (wrong.length > 0) throw new Error(`${name}: ${JSON.stringify(figures.failuresByCode)}`);
     addRatios(ratios, name, figures, under);
+  }
+  for (const [name, putPercent] of Object.entries(goRows)) {
+    const figures = await runGo?.(putPercent);
+    if (figures === undefined || under.cpuMicros === undefined) break;
+    good &&= figures.failures === 0;
+    ratios[`cpu ${name}`] = under.cpuMicros / figures.serverMicros;
   }
   return good ? ratios : undefined;
 }
