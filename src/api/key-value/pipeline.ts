@@ -154,8 +154,9 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       nowMs ??= this.#deps.env.clock.monotonicMs();
       this.#start(operation, bytes, isRead, message.arrivedMs, nowMs);
     }
-    const full =
-      this.#waitingOperations >= this.#options.operationsMax || this.#waitingBytes >= waitingBytesMax;
+    // During shutdown no operation waits, but the rejections accumulate if the client doesn't read them.
+    const queued = this.#shutdown ? this.#results.length : this.#waitingOperations;
+    const full = queued >= this.#options.operationsMax || this.#waitingBytes >= waitingBytesMax;
     if (this.#ended || full === this.#paused) return;
     this.#paused = full;
     if (full) this.#call.pause();
