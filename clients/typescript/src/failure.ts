@@ -145,6 +145,18 @@ export function streamEnded(endpoint: string): Failure {
   };
 }
 
+/** Converts a stream's failure into the failure of an operation whose result may have been lost. */
+export function withUnknownOutcome(failure: Failure): Failure {
+  if (outcomeOf(failure) === 'UNKNOWN') return failure;
+  const { detail, message } = failure;
+  return {
+    ...failure,
+    message: `the operation's result may have been lost, because its stream ended with this error: ${message}`,
+    detail: detail && { ...detail, writeOutcome: WireOutcome.WRITE_OUTCOME_UNKNOWN },
+    isUnsent: false,
+  };
+}
+
 /** The operation's stream was opened with a token that has since been replaced. The server didn't execute the operation. */
 export function outdatedToken(endpoint: string): Failure {
   return {

@@ -2,7 +2,7 @@
 
 import type { StubCall } from './attempts.ts';
 import type { Endpoint } from './endpoints.ts';
-import { type Failure, failureOfCall, outdatedToken, streamEnded } from './failure.ts';
+import { type Failure, failureOfCall, outdatedToken, streamEnded, withUnknownOutcome } from './failure.ts';
 import type { Operation, OperationResult, PipelineRequest } from './gen/kindred/v1/kv.ts';
 import { wireDuration } from './options.ts';
 import { deferred } from './waiting.ts';
@@ -76,9 +76,13 @@ export class PipelineStream {
 
   async #run(call: StubCall, { onEnd, onTokenRejected }: StreamEvents): Promise<void> {
     let failure: Failure;
+    let hasHeaders = false;
+    const onHeader = (): void => {
+      hasHeaders = true;
+    };
     const { stubs, release } = this.#endpoint.streams.reserve();
     try {
-      for await (const { results } of stubs.keyValue.pipeline(this.#messages(), call)) {
+      for await (const { results } of stubs.keyValue.pipeline(this.#messages(), { ...call, onHeader })) {
         for (const result of results) {
           const operation = this.#sent.get(result.id);
           this.#sent.delete(result.id);
@@ -95,9 +99,12 @@ export class PipelineStream {
     this.#isEnding = true;
     this.#wakeWriter();
     onEnd();
-    for (const operation of this.#sent.values()) operation.failed(failure, this.#endpoint);
+    // grpc-js discards undelivered responses when an error status arrives. An operation without a result may therefore have been
+    // applied whatever the status says, unless the node rejected the stream before it sent any response.
+    const sent = hasHeaders ? withUnknownOutcome(failure) : failure;
+    for (const operation of this.#sent.values()) operation.failed(sent, this.#endpoint);
     const unsent: Failure = { ...failure, detail: undefined, isUnsent: true };
-    for (const operation of this.#queue) operation.failed(unsent, this.#endpoint);
+    for (const operation of this.#queue.splice(0)) operation.failed(unsent, this.#endpoint);
   }
 
   /** Yields the request messages. Operations that are added while a message is being written go into the next message. */

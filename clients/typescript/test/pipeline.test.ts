@@ -2,7 +2,7 @@ import { Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
 import type { Operation, PipelineRequest, PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
-import { type FakeNode, found, stored } from './support/fake-node.ts';
+import { type FakeNode, found, reject, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, node, unreachable } from './support/fixtures.ts';
 
 function resultOf({ id, op }: Operation): PipelineResponse['results'][number] {
@@ -107,6 +107,31 @@ describe('a pipeline', () => {
     // The first response may have been lost with the connection.
     expect(again.length).toBeGreaterThanOrEqual(4);
     for (const id of again) expect(first).toContain(id);
+  });
+
+  // grpc-js can discard responses when an error status arrives. This node omits the result instead, which looks the same.
+  test.for([
+    { when: 'after a response', responses: 1, outcome: 'UNKNOWN', retry: true },
+    { when: 'before any response', responses: 0, outcome: 'NOT_APPLIED', retry: undefined },
+  ])('reports $outcome if a node drains $when', async ({ responses, outcome, retry }) => {
+    const retries: (boolean | undefined)[] = [];
+    const drains = await node({
+      pipeline: async function* (requests, context) {
+        for await (const { operations } of requests) {
+          for (const { op } of operations) if (op?.$case === 'put') retries.push(op.value.options?.retry);
+          for (let sent = 0; sent < responses; sent++) yield { results: [] };
+          reject(context, Status.UNAVAILABLE, 'draining', {
+            reason: ErrorReason.ERROR_REASON_NODE_DRAINING,
+            writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+            safeToRetry: true,
+          });
+        }
+      },
+    });
+    await using pipeline = clientOf([drains], { timeoutMs: 600_000 }).pipeline();
+    const error = await failureOf(pipeline.put('b', 'k', 'v', { attempts: 2 }));
+    expect(error).toMatchObject({ reason: 'NODE_DRAINING', outcome, safeToRetry: true });
+    expect(retries).toEqual([undefined, retry]);
   });
 
   test('fails only the item that failed', async () => {
