@@ -43,6 +43,8 @@ export interface StreamOwner {
   onResponse(): void;
   onLargeResult(kind: Op['$case']): void;
   onEnd(stream: BatcherStream, isHealthy: boolean): void;
+  /** Called when a result is malformed. */
+  onFailure(): void;
 }
 
 interface Call {
@@ -228,6 +230,7 @@ export class BatcherStream {
         const error = new MalformedResponse(
           `unexpected ${result?.$case} result for a ${call.kind} operation`,
         );
+        this.#owner.onFailure();
         this.#fail(call, failureOfCall(error, undefined, address));
       }
     }

@@ -11,7 +11,7 @@ import { Operation } from './gen/kindred/v1/kv.ts';
 import type { RetryBudget } from './retry-budget.ts';
 
 /** The number of calls in flight at which a stream opens. With fewer, most messages would carry a single call. */
-const CALLS_MIN = 8;
+export const CALLS_MIN = 8;
 /** A node stops reading from a stream at 1,024 operations by default. Below that, slow calls can't block the calls behind them. */
 const PENDING_MAX = 512;
 /** Larger requests would delay the calls behind them, and gain little from batching. */
@@ -99,12 +99,13 @@ export class Batcher implements StreamOwner {
 
   onEnd(stream: BatcherStream, isHealthy: boolean): void {
     if (this.#stream === stream) this.#stream = undefined;
-    if (!isHealthy) {
-      this.#state = 'unverified';
-      this.#pausedUntilMs = performance.now() + PAUSE_MS;
-    } else if (this.#state === 'probing' && stream.isEmpty) {
-      this.#state = 'verified';
-    }
+    if (!isHealthy) this.onFailure();
+    else if (this.#state === 'probing' && stream.isEmpty) this.#state = 'verified';
+  }
+
+  onFailure(): void {
+    this.#state = 'unverified';
+    this.#pausedUntilMs = performance.now() + PAUSE_MS;
   }
 
   /** Opens an empty stream, so that no call depends on a proxy or a mock that doesn't serve the Pipeline method. */

@@ -9,12 +9,10 @@ import { deferred } from '../src/waiting.ts';
 import { type Behavior, type FakeNode, found, reject, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, node } from './support/fixtures.ts';
 
-// The batcher's clock moves only when a test advances it.
-beforeEach(() => void vi.useFakeTimers({ toFake: ['performance'] }));
-afterEach(() => {
-  vi.useRealTimers();
-  vi.restoreAllMocks();
-});
+/** The batcher's clock moves only when a test advances it. Don't use fake timers, because every poll advances them. */
+let nowMs = 1_000_000;
+beforeEach(() => void vi.spyOn(performance, 'now').mockImplementation(() => nowMs));
+afterEach(() => void vi.restoreAllMocks());
 
 const draining = {
   reason: ErrorReason.ERROR_REASON_NODE_DRAINING,
@@ -175,6 +173,8 @@ test('cancellation, timeouts and errors affect only their own call', async () =>
   await rig.respond('hold good', { result: { $case: 'put', value: stored() } });
   expect(await good).toMatchObject({ versionsHeld: 1 });
   expect(rig.unary).toEqual([]);
+  // The malformed result pauses batching.
+  expect(await rig.isBatched()).toBe(false);
 });
 
 test.for([
@@ -206,13 +206,13 @@ test.for<[string, (rig: Rig) => void]>([
   expect(rig.unary).toEqual([{ key: 'hold', retry: true }]);
   rig.occupy();
   expect(await rig.isBatched()).toBe(false);
-  vi.advanceTimersByTime(10_000);
+  nowMs += 10_000;
   await expect.poll(() => rig.isBatched()).toBe(true);
 });
 
 test('a stream that the node rejects does not use up an attempt', async () => {
   const rig = await Rig.batching({ attempts: 1, batching: true });
-  vi.advanceTimersByTime(1000);
+  nowMs += 1000;
   const put = rig.client.put('b', 'hold', 'v');
   await rig.received('hold');
   const { output, context } = rig.stream;
@@ -258,11 +258,11 @@ test('calls do not queue behind 512 others or a stalled stream, which is cancele
   );
   await rig.received('hold 511');
   expect(await rig.isBatched()).toBe(false);
-  await rig.respond('hold 0', {});
+  await rig.respond('hold 0', { status: { code: Status.NOT_FOUND } });
   await held[0];
   expect(await rig.isBatched()).toBe(true);
   const { context } = rig.stream;
-  vi.advanceTimersByTime(101);
+  nowMs += 101;
   expect(await rig.isBatched()).toBe(false);
   for (const stop of stops) stop.abort();
   await Promise.all(held);
@@ -275,7 +275,7 @@ test('a stream stays below the body limit of nginx, and ends when it is idle', a
   await Promise.all(Array.from({ length: 300 }, () => rig.client.put('b', 'k', new Uint8Array(4000))));
   expect(rig.unary).toEqual([]);
   for (const { messages } of rig.streams) expect(messages.flat().length * 4000).toBeLessThan(600_000);
-  vi.advanceTimersByTime(100);
+  nowMs += 100;
   await expect.poll(() => rig.streams.every(({ isHalfClosed }) => isHalfClosed)).toBe(true);
 });
 

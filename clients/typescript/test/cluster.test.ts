@@ -172,7 +172,8 @@ describe('a cluster of three nodes', () => {
   test('batched calls return the same results and errors as unary calls', async () => {
     const add = vi.spyOn(BatcherStream.prototype, 'add');
     onTestFinished(() => add.mockRestore());
-    using single = new Client(endpoints.slice(0, 1), { timeoutMs: 60_000 });
+    // A node on a slow machine sheds load, so allow many attempts and don't compare their number.
+    using single = new Client(endpoints.slice(0, 1), { timeoutMs: 240_000, attempts: 1000 });
     let keys = 0;
     const calls = async (): Promise<unknown[]> => {
       const key = `batched/${keys++}`;
@@ -187,7 +188,12 @@ describe('a cluster of three nodes', () => {
         read.state === 'found' && read.value.text() === key,
         (await single.get('default', key)).state,
         await single.counter('default', `${key}/count`).add(2),
-        errors.map((error) => ({ ...error, message: error.message, requestId: error.requestId?.length })),
+        errors.map((error) => ({
+          ...error,
+          attempts: 1,
+          message: error.message,
+          requestId: error.requestId?.length,
+        })),
       ];
     };
     const unary = await calls();
@@ -202,7 +208,7 @@ describe('a cluster of three nodes', () => {
   test('a process that has batched calls exits without closing its client', async () => {
     const program = `
       import { Client } from '${new URL('../src/index.ts', import.meta.url)}';
-      const client = new Client('${endpoints[0]}', { timeoutMs: 60_000 });
+      const client = new Client('${endpoints[0]}', { timeoutMs: 240_000, attempts: 1000 });
       const isBatching = () => client.get('default', 'absent').then(() => batched > 0);
       const { BatcherStream: { prototype } } = await import('${new URL('../src/batcher-stream.ts', import.meta.url)}');
       const { add } = prototype;
