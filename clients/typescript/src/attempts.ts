@@ -2,6 +2,7 @@
 
 import { ClientError, Metadata } from 'nice-grpc';
 import { backoffMs } from './backoff.ts';
+import { CALLS_MIN } from './batcher.ts';
 import type { Op } from './batcher-stream.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import {
@@ -20,6 +21,9 @@ import {
 import type { CallOptions } from './options.ts';
 import { RetryBudget } from './retry-budget.ts';
 import { pause } from './waiting.ts';
+
+/** A busy client sends this many consecutive calls to one endpoint. Spreading a burst over all endpoints would shrink every batch. */
+const RUN_CALLS = 128;
 
 /** The options of one stub call, and the trailer that the server sent. */
 export class StubCall {
@@ -79,6 +83,9 @@ export interface AttemptDefaults {
 export class Attempts {
   readonly #endpoints: Endpoints;
   readonly #defaults: AttemptDefaults;
+  /** The number of first attempts in flight that could be batched, over all endpoints. */
+  #batchableInFlight = 0;
+  #callsInRuns = 0;
 
   constructor(endpoints: Endpoints, defaults: AttemptDefaults) {
     this.#endpoints = endpoints;
@@ -92,8 +99,12 @@ export class Attempts {
     let last: Endpoint | undefined;
     for (let attempt = 1; ; attempt++) {
       const progress = { attempt, isUncertain };
+      // Count the attempt before the first await, so that the rest of a synchronous burst sees it. Neither await can throw.
+      const batchable = attempt === 1 && operation.batchable !== undefined ? 1 : 0;
+      this.#batchableInFlight += batchable;
       const chosen = await this.#endpoint(operation, budget, last);
       const result: Succeeded<Result> | Failed = await this.#once(operation, chosen, budget, progress);
+      this.#batchableInFlight -= batchable;
       if (result.kind === 'succeeded') return result.value;
 
       const failure: Failure = result.failure;
@@ -107,6 +118,11 @@ export class Attempts {
       await pause(waitMs, budget.signal);
       if (chosen.kind === 'endpoint') last = chosen.endpoint;
     }
+  }
+
+  /** Returns the round-robin position for a batchable call that is about to start, or undefined if the client isn't busy. */
+  nextRunPosition(): number | undefined {
+    return this.#batchableInFlight + 1 < CALLS_MIN ? undefined : Math.floor(this.#callsInRuns++ / RUN_CALLS);
   }
 
   get defaults(): AttemptDefaults {

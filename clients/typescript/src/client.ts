@@ -102,7 +102,7 @@ export interface ClientOptions {
   /**
    * Sends each request straight to a replica of its key, which saves a network hop. The client then also connects to the node
    * addresses in the cluster's configuration. By default, the client connects only to its endpoints, and a busy client prefers those
-   * that are replicas of the key. With `false`, it always uses its endpoints in round-robin order.
+   * that are replicas of the key. With `false`, it ignores where keys are stored.
    */
   readonly directRouting?: boolean | undefined;
   /**

@@ -243,6 +243,12 @@ export class Endpoints {
     return again ?? [...this.#byAddress.values()].find(({ isConnected }) => isConnected);
   }
 
+  /** Returns the configured endpoint at a round-robin position, if it is connected. */
+  connectedAt(position: number | undefined): Endpoint | undefined {
+    const endpoint = position === undefined ? undefined : this.#rotation[position % this.#rotation.length];
+    return endpoint?.isConnected === true ? endpoint : undefined;
+  }
+
   /**
    * Works like {@link next}, but waits for a connection. Returns `unreachable` if all endpoints have failed, or `given-up` if
    * `signal` is aborted first.

@@ -83,11 +83,12 @@ export class KeyCalls {
     return requests.linearizable.retried(bucket, () => {
       const request = prepared(isWrite, build);
       throwIfClosed(endpoints, requestId);
+      const position = mayBatch ? attempts.nextRunPosition() : undefined;
       return attempts.run(
         {
           isWrite,
           requestId,
-          preferred: routing.preferred(bucket, key),
+          preferred: routing.preferred(bucket, key, position) ?? endpoints.connectedAt(position),
           batchable: mayBatch
             ? { op: { $case: method, value: attemptOf[method](request, firstAttempt) } as Op, read }
             : undefined,

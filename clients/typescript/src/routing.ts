@@ -114,10 +114,11 @@ export class Routing {
 
   /**
    * Returns a replica of the key that is connected or connecting. Returns undefined if there is no table yet, or no replica is
-   * reachable.
+   * reachable. `position` overrides the round-robin position among the listed replicas.
    */
-  preferred(bucket: string, key: Key): Endpoint | undefined {
-    if (this.mode !== 'direct') return this.mode === 'listed' ? this.#listedReplica(bucket, key) : undefined;
+  preferred(bucket: string, key: Key, position?: number): Endpoint | undefined {
+    if (this.mode === 'round-robin') return undefined;
+    if (this.mode === 'listed') return this.#listedReplica(bucket, key, position);
     const known = this.#bucket(bucket);
     if (known.table === undefined) {
       this.#refresh(known);
@@ -147,7 +148,7 @@ export class Routing {
   }
 
   /** Picks among the listed endpoints that are connected replicas, in round-robin order so that a hot key doesn't load one node. */
-  #listedReplica(bucket: string, key: Key): Endpoint | undefined {
+  #listedReplica(bucket: string, key: Key, position: number | undefined): Endpoint | undefined {
     const known = this.#buckets.get(bucketOf(bucket));
     if (known?.table === undefined) {
       if (++this.#misses % REQUESTS_PER_LOOKUP === 0) this.#refresh(this.#bucket(bucket));
@@ -161,7 +162,7 @@ export class Routing {
       endpoint.connect();
       return false;
     });
-    return usable.length === 0 ? undefined : usable[this.#cursor++ % usable.length];
+    return usable.length === 0 ? undefined : usable[(position ?? this.#cursor++) % usable.length];
   }
 
   /** Returns the cache entry for a bucket, ignoring any group in `name`. */

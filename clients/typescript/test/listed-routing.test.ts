@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { GetPlacementResponse } from '../src/gen/kindred/v1/topology.ts';
-import { type FakeNode, stored } from './support/fake-node.ts';
+import { deferred } from '../src/waiting.ts';
+import { type FakeNode, found, stored } from './support/fake-node.ts';
 import { clientOf, node } from './support/fixtures.ts';
 
 // Nodes 0 to 2 are listed, and node 3 is not. Every key has the replicas 3, 0 and 1.
@@ -47,3 +48,49 @@ test.for([
   await expect.poll(() => putsPerNode(12)).toEqual(expected);
   expect(nodes[3]?.sockets).toBe(0);
 });
+
+// The nodes don't serve streams, so every call is unary. The first two nodes are the replicas of every key.
+test.for([
+  { name: 'all endpoints', directRouting: false, used: [0, 1, 2] },
+  { name: 'the replicas', directRouting: undefined, used: [0, 1] },
+])(
+  'a busy client rotates over $name in runs, and an idle one alternates',
+  async ({ directRouting, used }) => {
+    const puts: number[] = [];
+    const release = deferred();
+    const nodes: FakeNode[] = await Promise.all(
+      [0, 1, 2].map((index) =>
+        node({
+          get: () => release.promise.then(() => found('held')),
+          put: () => {
+            puts.push(index);
+            return stored();
+          },
+          getPlacement: async () => {
+            const placed = nodes.map(({ address }, id) => ({ id: `n${id}`, address }));
+            return GetPlacementResponse.fromPartial({
+              hash: 'xxh64',
+              replication: 2,
+              homes: [0, 1],
+              nodes: placed,
+            });
+          },
+        }),
+      ),
+    );
+    const client = clientOf(nodes, { directRouting, timeoutMs: 600_000 });
+    const nodesOfPuts = async (count: number): Promise<number[]> => {
+      puts.length = 0;
+      await Promise.all(Array.from({ length: count }, () => client.put('b', 'k', 'v')));
+      return [...new Set(puts)].sort();
+    };
+    await client.locate('b', 'k');
+    await expect.poll(() => nodesOfPuts(used.length)).toEqual(used);
+
+    const held = Array.from({ length: 7 }, () => client.get('b', 'k'));
+    for (const index of used) expect(await nodesOfPuts(128)).toEqual([index]);
+    release.resolve();
+    await Promise.all(held);
+    expect(await nodesOfPuts(used.length)).toEqual(used);
+  },
+);
