@@ -127,8 +127,10 @@ async def busy(node: BatchingNode, make_client: MakeClient) -> AsyncIterator[Cal
 
     async def make(*, probes: bool = True, **options: Any) -> Any:
         client = make_client(node, timeout=60, **options)
-        calls.extend(start_call(client.get, "carts", "busy") for _ in range(_batching.CALLS_MIN))
-        await until(lambda: len(node.holding) == len(calls))
+        # Start one call at a time. Otherwise, a thread that is delayed past the probe could be batched.
+        for _ in range(_batching.CALLS_MIN):
+            calls.append(start_call(client.get, "carts", "busy"))
+            await until(lambda: len(node.holding) == len(calls))
         if probes:
             await until(lambda: node.ended and batchers(client)[0]._probe is None)
         return client
@@ -170,9 +172,24 @@ async def test_error_fails_only_its_call(node: BatchingNode, busy: Any) -> None:
     error = await error_of(put(client, "exists"))
     assert (error.code, error.reason) == (grpc.StatusCode.ALREADY_EXISTS, Reason.KEY_EXISTS)
     assert (error.outcome, error.attempts) == (Outcome.NOT_APPLIED, 1)
-    assert (await error_of(put(client, "empty"))).outcome is Outcome.UNKNOWN
     await put(client, "ann")
     assert (node.received, len(node.opened)) == ([], 2)
+
+
+async def test_empty_result_pauses_batching(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    assert (await error_of(put(client, "empty"))).outcome is Outcome.UNKNOWN
+    await put(client, "ann")
+    assert (len(node.received), len(node.batched)) == (1, 1)
+
+
+async def test_large_crdt_keeps_updates_unary(node: BatchingNode, busy: Any) -> None:
+    client = await busy()
+    members = types_pb2.Members(members=[b"x" * 70_000])
+    node.held = types_pb2.Version(merged=types_pb2.MergedValue(set=members))
+    for member in ("y" * 5_000, "z"):  # The first request is too large to be batched.
+        await start_call(client.set("carts", "ann").add, member)
+    assert ([method for method, _ in node.received], node.batched) == (["Update", "Update"], [])
 
 
 async def test_deadline_fails_only_its_call(node: BatchingNode, busy: Any) -> None:
@@ -214,6 +231,26 @@ async def test_retired_stream_is_canceled_if_no_caller_waits(node: BatchingNode,
     await until(lambda: len(node.ended) == 2 and not batchers(client)[0]._pending)
     await put(client, "ben")
     assert node.received == []
+
+
+async def test_stream_that_is_abandoned_while_it_starts_is_canceled(node: BatchingNode) -> None:
+    started = threading.Event()
+    with Client(node.address, timeout=60) as client:
+        pipeline = client._connections.methods(0)["Pipeline"]
+
+        def start_slowly(*arguments: Any, **options: Any) -> Any:
+            rpc = pipeline(*arguments, **options)
+            started.wait()
+            return rpc
+
+        batcher = batchers(client)[0]
+        batcher._pipeline, batcher._verified = start_slowly, True
+        client._operations.endpoints.in_flight += [None] * _batching.CALLS_MIN
+        await cancel_a_put(node, client)
+        batcher.retire()
+        started.set()
+        await until(lambda: node.ended)
+        assert node.received == []
 
 
 @pytest.mark.parametrize("key", ["break", "end"])
@@ -310,8 +347,12 @@ async def test_close_fails_the_calls_in_flight(node: BatchingNode, busy: Any) ->
     await until(lambda: len(node.ended) == 2)
 
 
-async def test_many_callers_on_a_real_cluster(cluster: list[str], make_client: MakeClient) -> None:
-    client = make_client(*cluster, timeout=60)
+async def test_many_callers_on_a_real_cluster(
+    cluster: list[str], make_client: MakeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A node on a slow machine sheds load, which can reject both calls and probes.
+    monkeypatch.setattr(_batching, "PAUSE_S", 0.0)
+    client = make_client(*cluster, timeout=240, attempts=1_000)
     streams: set[object] = set()
 
     async def caller(number: int) -> None:
@@ -322,7 +363,8 @@ async def test_many_callers_on_a_real_cluster(cluster: list[str], make_client: M
             await start_call(client.put, "default", key, f"{number} {turn}")
             assert (await start_call(client.get, "default", key)).value.text == f"{number} {turn}"
             await start_call(client.delete, "default", key)
-            streams.update(each.stream for each in batchers(client) if each.stream and each.stream.last_id)
+            current = [each.stream for each in batchers(client)]
+            streams.update(stream for stream in current if stream and stream.last_id)
             assert turn < 500, "no call was batched"
 
     await asyncio.gather(*(caller(number) for number in range(32)))

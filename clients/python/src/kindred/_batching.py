@@ -33,7 +33,7 @@ PENDING_MAX = 512
 # Larger requests and responses would delay the calls behind them.
 REQUEST_BYTES_MAX = 4 * 1024
 RESPONSE_BYTES_MAX = 64 * 1024
-# How long calls stay unary after a stream fails, and how long gets do after a large response.
+# How long calls stay unary after a stream fails, and how long gets and updates do after a large response.
 PAUSE_S = 10.0
 # An overloaded node rejects unary calls, which are then retried elsewhere, but it only delays a stream.
 STALL_S = 0.1
@@ -46,9 +46,11 @@ _OVERHEAD_BYTES = 40
 # A node fails the whole stream if it can't decode a revision or a timeout.
 _REVISION_LIMIT = 2**53
 _TIMEOUT_MAX_S = 86_400.0
+_VALUE_RESPONSES = (kv_pb2.GetResponse, kv_pb2.UpdateResponse)
 
 UNSENT = object()
 """The reply to a queued call that wasn't executed, and that the caller must send as a unary RPC."""
+_MALFORMED = Failure(grpc.StatusCode.INTERNAL, "the node returned neither a result nor an error")
 
 
 class BatchedCall:
@@ -115,16 +117,16 @@ class Batcher(ABC):
         """True if the endpoint has served an empty stream, and no stream has failed since."""
         self._probe: BatchStream | None = None
         self._paused_until = -math.inf
-        self._gets_paused_until = -math.inf
+        self._values_paused_until = -math.inf
 
     @abstractmethod
     def _start(self, stream: BatchStream) -> None:
         """Runs a stream in the background, and calls `_ended` when it ends."""
 
     def saw(self, reply: Any) -> None:
-        """Keeps gets unary for a while if this reply is a large value."""
-        if isinstance(reply, kv_pb2.GetResponse) and reply.ByteSize() > RESPONSE_BYTES_MAX:
-            self._gets_paused_until = time.monotonic() + PAUSE_S
+        """Keeps the calls that return values unary for a while if this reply is a large value."""
+        if isinstance(reply, _VALUE_RESPONSES) and reply.ByteSize() > RESPONSE_BYTES_MAX:
+            self._values_paused_until = time.monotonic() + PAUSE_S
 
     def _submit(self, step: Call, metadata: Metadata, wake: Callable[[], object]) -> BatchedCall | None:
         """Queues a call. Returns None if the call must be sent as a unary RPC."""
@@ -142,7 +144,10 @@ class Batcher(ABC):
         elif now - self._progress_at > STALL_S:
             return None
         request: Any = step.request
-        if now < self._gets_paused_until if step.method == "Get" else _has_unsuitable_condition(request):
+        if step.method in ("Get", "Update"):
+            if now < self._values_paused_until:
+                return None
+        elif _has_unsuitable_condition(request):
             return None
         size = request.ByteSize()
         if size > REQUEST_BYTES_MAX:
@@ -226,14 +231,20 @@ class Batcher(ABC):
             call = stream.sent.pop(result.id, None)
             if call is not None:
                 self._pending -= 1
-                call.finish(_reply_of(result, call.field))
+                reply = _reply_of(result, call.field)
+                if reply is _MALFORMED:
+                    self._pause()
+                call.finish(reply)
         self._cancel_if_abandoned(stream)
+
+    def _pause(self) -> None:
+        self._verified, self._paused_until = False, time.monotonic() + PAUSE_S
 
     def _ended(self, stream: BatchStream, failure: Failure | None) -> None:
         """Finishes the calls that have no result. `failure` is None if the stream ended with OK."""
         stream.cancel = None
         if not stream.abandoned and (failure is not None or stream is self.stream or stream.sent):
-            self._verified, self._paused_until = False, time.monotonic() + PAUSE_S
+            self._pause()
         elif stream is self._probe:
             self._verified = True
         if stream is self._probe:
@@ -262,7 +273,7 @@ class Batcher(ABC):
 
 
 def _has_unsuitable_condition(request: Any) -> bool:
-    if isinstance(request, kv_pb2.UpdateRequest) or not request.HasField("condition"):
+    if not request.HasField("condition"):
         return False
     # The current value may be large.
     return bool(request.return_current or request.condition.revision >= _REVISION_LIMIT)
@@ -278,7 +289,7 @@ def _reply_of(result: Any, field: str) -> Any:
         copy.CopyFrom(response)
         return copy
     if not result.status.code:
-        return Failure(grpc.StatusCode.INTERNAL, "the node returned neither a result nor an error")
+        return _MALFORMED
     failure = from_item_status(result.status)
     # The token that opened the stream may have expired, so let the call present the current one.
     return UNSENT if failure.code is grpc.StatusCode.UNAUTHENTICATED else failure

@@ -101,7 +101,9 @@ class BlockingBatcher(Batcher):
         try:
             messages = self._messages(stream, work)
             rpc = self._pipeline(messages, timeout=stream.timeout(), metadata=stream.metadata)
-            stream.cancel = rpc.cancel
+            with self._lock:
+                stream.cancel = rpc.cancel
+                self._cancel_if_abandoned(stream)
             for response in rpc:
                 with self._lock:
                     self._deliver(stream, response)
