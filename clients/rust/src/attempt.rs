@@ -30,11 +30,7 @@ macro_rules! send {
         }
         let response = match batched {
             Some(OpResult::$variant(response)) => response,
-            Some(_) => {
-                return Err(Status::internal(
-                    "the result is for another kind of operation",
-                ));
-            }
+            Some(_) => return Err(connection.endpoint.batcher.invalid_result()),
             None => {
                 let request = $attempt.timed($request);
                 connection.stub().$method(request).await?.into_inner()

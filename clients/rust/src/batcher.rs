@@ -70,6 +70,14 @@ struct State {
     stream: Option<Arc<BatchStream>>,
 }
 
+impl State {
+    /// Stops batching until a later probe succeeds.
+    fn pause(&mut self) {
+        let probe_at = Instant::now() + self.timing.pause;
+        self.support = Support::Unverified { probe_at };
+    }
+}
+
 /// Whether the endpoint serves streams. A proxy or a mock may not.
 #[derive(Clone, Copy, PartialEq)]
 enum Support {
@@ -119,6 +127,12 @@ impl Batcher {
             let mut state = lock(&self.state);
             state.values_paused_until = Instant::now() + state.timing.pause;
         }
+    }
+
+    /// Pauses batching after a result that is empty or has the wrong type. Returns the status for its call.
+    pub(crate) fn invalid_result(&self) -> Status {
+        lock(&self.state).pause();
+        Status::internal("the pipeline returned a result that doesn't match the operation")
     }
 
     /// Queues a call on the current stream. Drops the call if it must be unary.
@@ -211,7 +225,7 @@ impl InFlight<'_> {
             // The token that opened the stream may have expired, so let the call present its own.
             Some(status) if status.code() == Code::Unauthenticated => Ok(None),
             Some(status) if status.code() != Code::Ok => Err(status),
-            _ if result.is_none() => Err(Status::internal("the node returned an empty result")),
+            _ if result.is_none() => Err(self.batcher.invalid_result()),
             _ => Ok(result),
         }
     }
@@ -241,8 +255,7 @@ impl Drop for Driver {
     fn drop(&mut self) {
         let mut state = lock(&self.state);
         if let Err(status) = &self.ending {
-            let probe_at = Instant::now() + state.timing.pause;
-            state.support = Support::Unverified { probe_at };
+            state.pause();
             drop(state);
             self.stream.fail(status);
         } else if self.is_probe && state.support == Support::Probing {

@@ -24,6 +24,7 @@ const MESSAGE_BYTES_MAX: usize = 32 * 1024;
 /// An upper bound on the bytes of a call's ID, timeout and framing.
 const CALL_OVERHEAD_BYTES: usize = 40;
 
+/// How long a node may take to end an empty stream, in addition to the stream's lifetime.
 const EMPTY_STREAM_WITHIN: Duration = Duration::from_secs(10);
 
 /// Lets a stream's calls time out before the stream does.
@@ -144,7 +145,7 @@ impl BatchStream {
             is_accepting: false,
             writer: None,
         };
-        let mut deadline = now + EMPTY_STREAM_WITHIN;
+        let mut deadline = now + lifetime + EMPTY_STREAM_WITHIN;
         if let Some(call) = first {
             deadline = call.deadline + lifetime + DEADLINE_MARGIN;
             calls.add(call, now);

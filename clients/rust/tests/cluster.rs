@@ -167,7 +167,8 @@ async fn a_retried_write_is_applied_once(cluster: &Cluster) {
 
 async fn concurrent_calls_get_their_own_results(cluster: &Cluster) {
     let builder = Client::builder(&cluster.endpoints).timeout(READY_WITHIN);
-    let client = builder.connect().await.unwrap();
+    // On a slow machine, the nodes may reject a call as overloaded several times.
+    let client = builder.attempts(100).connect().await.unwrap();
     let mut callers = tokio::task::JoinSet::new();
     for caller in 0..64 {
         let client = client.clone();

@@ -178,16 +178,8 @@ async fn concurrent_calls_share_a_message_and_get_their_own_results() {
         };
         assert_eq!(found.value.data, n.to_string());
     }
-    assert_eq!(
-        node.pipelines
-            .lock()
-            .unwrap()
-            .messages
-            .last()
-            .unwrap()
-            .len(),
-        20
-    );
+    let messages = node.pipelines.lock().unwrap().messages.clone();
+    assert_eq!(messages.last().unwrap().len(), 20);
 
     client.put("default", "key", "value").await.unwrap();
     client.delete("default", "key").await.unwrap();
@@ -269,6 +261,16 @@ async fn a_write_on_a_failed_stream_has_an_unknown_outcome() {
     let error = client.put("default", "odd", "").await.unwrap_err();
     assert_eq!(error.code(), Code::Unavailable);
     assert_eq!(error.outcome(), Some(Outcome::Unknown));
+}
+
+#[tokio::test]
+async fn a_result_of_the_wrong_type_is_unknown_and_pauses_batching() {
+    let node = node_with(|| Reply::Success(found("value"))).await;
+    let (client, _held) = batching(&node, client_of(&[&node])).await;
+    let error = client.put("default", "odd", "").await.unwrap_err();
+    assert_eq!(error.outcome(), Some(Outcome::Unknown));
+    client.put("default", "key", "").await.unwrap();
+    assert_eq!(batched_and_unary(&node, "key"), (0, 1));
 }
 
 #[tokio::test]
