@@ -17,6 +17,9 @@ final class BurstExecutor implements Executor {
   /** True if a worker has been requested and has not started yet. */
   private final AtomicBoolean requested = new AtomicBoolean();
 
+  /** The worker that is requesting another worker, or null. */
+  private volatile Thread requester;
+
   BurstExecutor(Executor executor) {
     this.executor = executor;
   }
@@ -35,8 +38,15 @@ final class BurstExecutor implements Executor {
 
   private void work() {
     requested.set(false);
+    if (requester == Thread.currentThread()) {
+      // A saturated or closed executor runs the new worker inline. Nesting a worker for each task
+      // would overflow the stack, so let the outer one continue.
+      return;
+    }
     for (Runnable task = tasks.poll(); task != null; task = tasks.poll()) {
+      requester = Thread.currentThread();
       requestWorker();
+      requester = null;
       task.run();
     }
   }
