@@ -101,6 +101,11 @@ final class BatchStream extends ClientCall.Listener<PipelineResponse> {
     }
   }
 
+  /** Counts the stream as failed, because it returned a result that doesn't match its call. */
+  void invalidResult() {
+    batcher.pause();
+  }
+
   /** Makes later calls open a new stream. This stream finishes the calls that it has. */
   void retire() {
     synchronized (batcher) {

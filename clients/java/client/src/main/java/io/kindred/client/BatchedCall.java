@@ -169,6 +169,7 @@ final class BatchedCall implements Context.CancellationListener {
     } else if (operation.hasUpdate() && result.hasUpdate()) {
       owner.succeeded(result.getUpdate());
     } else {
+      stream.invalidResult();
       owner.failed(UnaryOperation.NO_MESSAGE, new Metadata(), true);
     }
   }

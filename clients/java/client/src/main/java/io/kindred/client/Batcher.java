@@ -161,9 +161,14 @@ final class Batcher {
       verified = succeeded;
     }
     if (!succeeded) {
-      verified = false;
-      pausedUntilNanos = now() + PAUSE_NANOS;
+      pause();
     }
+  }
+
+  /** Stops batching until a later probe succeeds. */
+  synchronized void pause() {
+    verified = false;
+    pausedUntilNanos = now() + PAUSE_NANOS;
   }
 
   /** Returns true while an empty stream is checking the endpoint. */

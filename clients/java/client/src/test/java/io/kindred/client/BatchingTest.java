@@ -297,6 +297,7 @@ class BatchingTest {
     received.take().respond(OperationResult.newBuilder().setGet(GetResponse.getDefaultInstance()));
     assertEquals(Status.Code.INTERNAL, failure(put).code());
     assertEquals(WriteOutcome.UNKNOWN, failure(put).outcome());
+    assertUnary(this::put);
   }
 
   @Test
