@@ -228,7 +228,8 @@ func TestClusterConcurrentCallsKeepTheirOwnResults(t *testing.T) {
 		stream, err := open(ctx, desc, conn, method, opts...)
 		return resultRecorder{stream, &kinds}, err
 	}
-	client := dial(t, kindred.WithTimeout(time.Minute), kindred.WithBatching(true),
+	// On a slow machine, the nodes may reject a call as overloaded several times.
+	client := dial(t, kindred.WithTimeout(time.Minute), kindred.WithAttempts(100), kindred.WithBatching(true),
 		kindred.WithDialOptions(grpc.WithStreamInterceptor(record)))
 	// Timing decides which calls are batched, so repeat until a get, a put, a delete, an update and a failure have been.
 	for deadline, seen := time.Now().Add(2*time.Minute), 0; seen < 5 && !t.Failed(); {

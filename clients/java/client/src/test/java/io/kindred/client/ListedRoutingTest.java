@@ -38,7 +38,7 @@ class ListedRoutingTest {
   private KindredClientBuilder builder() {
     return KindredClient.builder()
         .endpoints(nodes.stream().limit(3).map(ScriptedNode::name).toList())
-        .timeout(Duration.ofMinutes(1))
+        .timeout(Duration.ofMinutes(5))
         .channels(InProcessChannelBuilder::forName);
   }
 

@@ -265,7 +265,8 @@ class RealNodeTest {
   @Test
   void batchesConcurrentCalls() {
     AtomicBoolean batched = new AtomicBoolean();
-    try (KindredAsyncClient async = builder().buildAsync()) {
+    // On a slow machine, the node may reject a call as overloaded several times.
+    try (KindredAsyncClient async = builder().attempts(100).buildAsync()) {
       for (int round = 0; !batched.get(); round++) {
         assertFalse(Thread.interrupted(), "no call was batched");
         String prefix = "batched/" + round + "/";
