@@ -104,11 +104,19 @@ function describe(issue: z.core.$ZodIssue): ShapeProblem[] {
       return [{ path, message: `must be a number, so remove the quotes; ${found}` }];
     const ms = /_ms(_|$)/.test(String(path.at(-1))) ? millisecondsOf(issue.input) : undefined;
     if (ms !== undefined) return [{ path, message: `must be a number of milliseconds: ${ms}; ${found}` }];
+    const bytes = String(path.at(-1)).includes('bytes') ? bytesOf(issue.input) : undefined;
+    if (bytes !== undefined) return [{ path, message: `must be a number of bytes: ${bytes}; ${found}` }];
   }
   if (issue.code === 'invalid_type' && issue.expected === 'string' && typeof issue.input !== 'object')
     return [{ path, message: `must be text, so put it in quotes; ${found}` }];
   const wanted = issue.message.replace(/^Invalid (input|option): /, '').replace(/^Too (big|small): /, '');
   return [{ path, message: `${wanted}; ${found}` }];
+}
+
+/** Converts a size such as `256MiB` or `1 G`, in powers of 1,024. Returns `undefined` for any other text. */
+function bytesOf(text: string): number | undefined {
+  const [, number, unit] = /^(\d+(?:\.\d+)?) ?([kmgt])i?b?$/.exec(text.toLowerCase()) ?? [];
+  return unit === undefined ? undefined : Math.round(Number(number) * 1024 ** (1 + 'kmgt'.indexOf(unit)));
 }
 
 /** Converts a duration such as `1h` or `30 s`. Returns `undefined` for any other text. */
