@@ -2,6 +2,7 @@
 
 import { tmpdir } from 'node:os';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { budgetBytesMin } from '../src/config/memory-budget.ts';
 import { settings as schema } from '../src/config/settings.ts';
 import { untaggedReleases } from '../tools/releases.ts';
 import { type ClientName, clientNames, runClients } from './commands/clients.ts';
@@ -65,6 +66,8 @@ measuring(
   .option('--set <name=value...>', 'settings for the Kindred nodes')
   .action((flags: HeadlineFlags, command: Command) => {
     const { clients, buckets, rows, nodes, variants, set: settings = [] } = flags;
+    const bare = settings.find((setting) => !setting.includes('='));
+    if (bare !== undefined) command.error(`error: --set needs a value, as in ${bare}=VALUE`);
     const unmatched = rows?.find((text) => chosenRows(clients, [text]).length === 0);
     if (unmatched !== undefined)
       command.error(`error: no workload of the chosen clients matches --rows "${unmatched}"`);
@@ -87,7 +90,12 @@ common(
     .command('soak')
     .description('check that three nodes stay within a memory budget under mixed load (35 minutes)'),
 )
-  .option('--budget-mib <count>', 'memory budget of each node', count(1_000_000), 256)
+  .option(
+    '--budget-mib <count>',
+    'memory budget of each node',
+    count(1_000_000, budgetBytesMin / 2 ** 20),
+    256,
+  )
   .option('--minutes <number>', 'duration of the load', numberUpTo(1_440), 30)
   .option('--keys <count>', 'number of keys to load first', count(50_000_000), 1_000_000)
   .addOption(new Option('--client <name>', 'client library').choices(languages).default('go'))
@@ -421,11 +429,11 @@ function timesOf(
   };
 }
 
-function count(most: number): (text: string) => number {
+function count(most: number, least = 1): (text: string) => number {
   return (text) => {
     const value = Number(text);
-    if (!Number.isInteger(value) || value < 1 || value > most) {
-      throw new InvalidArgumentError(`must be a whole number from 1 to ${most}`);
+    if (!Number.isInteger(value) || value < least || value > most) {
+      throw new InvalidArgumentError(`must be a whole number from ${least} to ${most}`);
     }
     return value;
   };
