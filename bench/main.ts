@@ -47,7 +47,7 @@ const program = new Command('npm run bench --')
 
 measuring(
   'headline',
-  'compare Kindred with etcd through real client libraries (runs if there are no arguments; about 12 minutes)',
+  'compare Kindred with etcd through real client libraries (runs if there are no arguments; about 15 minutes)',
 )
   .option('--clients <list>', 'client libraries', namesOf(languages), [...languages])
   .option('--buckets <list>', "Kindred's bucket types", namesOf(bucketNames), [...bucketNames])
