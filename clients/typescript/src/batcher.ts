@@ -12,7 +12,7 @@ import type { RetryBudget } from './retry-budget.ts';
 
 /** The number of calls in flight at which a stream opens. With fewer, most messages would carry a single call. */
 export const CALLS_MIN = 8;
-/** A node stops reading from a stream at 1,024 operations by default. Below that, slow calls can't block the calls behind them. */
+/** By default, a node runs up to 1,024 operations of a stream at once. Below that, slow calls can't block the calls behind them. */
 const PENDING_MAX = 512;
 /** Larger requests would delay the calls behind them, and gain little from batching. */
 const REQUEST_BYTES_MAX = 4096;
