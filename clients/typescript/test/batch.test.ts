@@ -205,8 +205,10 @@ test('a batch write is sent even if its results are never read', async () => {
         yield { index, status: undefined, result: { $case: 'put', value: stored() } };
     },
   });
-  void clientOf([responses]).batchWrite(writes);
+  const batch = clientOf([responses]).batchWrite(writes);
   await expect.poll(() => received).toBe(3);
+  // If the batch were still running when the node stops, its warning would appear in a later test.
+  await batch;
 });
 
 test('an awaited batch write returns its results in order', async () => {
