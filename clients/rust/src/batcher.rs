@@ -22,7 +22,7 @@ use crate::status;
 /// single call, which saves the node nothing.
 pub(crate) const CALLS_MIN: usize = 8;
 
-/// A node stops reading from a stream at 1,024 operations by default. Below that, slow calls can't block later ones.
+/// A node runs 1,024 operations of a stream at once by default. Below that, slow calls can't block later ones.
 pub(crate) const CALLS_MAX: usize = 512;
 
 /// Larger requests and responses would delay the calls behind them, and gain little from batching.

@@ -28,7 +28,7 @@ FIELDS = {"Get": "get", "Put": "put", "Delete": "delete", "Update": "update"}
 
 # With fewer calls in flight, most messages would carry one operation.
 CALLS_MIN = 8
-# By default, a node stops reading from a stream at 1,024 operations.
+# By default, a node runs at most 1,024 operations of a stream at once.
 PENDING_MAX = 512
 # Larger requests and responses would delay the calls behind them.
 REQUEST_BYTES_MAX = 4 * 1024

@@ -24,7 +24,7 @@ final class Batcher {
   /** With fewer calls in flight, most messages would carry one call, which saves nothing. */
   static final int CALLS_MIN = 8;
 
-  /** A node stops reading from a stream at 1,024 operations, which would block later calls. */
+  /** A node runs at most 1,024 operations of a stream at once, so later calls would wait. */
   static final int CALLS_MAX = 512;
 
   private static final int RESPONSE_BYTES_MAX = 64 << 10;
