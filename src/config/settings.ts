@@ -200,6 +200,20 @@ export const settings = z.strictObject({
     http2: z.enum(['own', 'node']).default('own'),
   }),
 
+  /** These settings control what the HTTP port serves in addition to metrics and health checks. */
+  http: section({
+    /** Whether the node serves the [HTTP API](docs/develop/http.md), including Connect and gRPC-Web. */
+    api: z.boolean().default(false),
+    /** Whether the node serves the [web console](docs/operating/console.md). The console requires `http.api`. */
+    console: z.boolean().default(false),
+  }),
+
+  /** This setting controls what [traces](docs/operating/tracing.md) contain. The standard `OTEL_*` variables turn tracing on. */
+  tracing: section({
+    /** Whether spans include the key of the request. Spans never include values. */
+    record_keys: z.boolean().default(false),
+  }),
+
   /**
    * These settings [enable TLS](docs/operating/security.md). All files are in PEM format. Kindred replaces `{id}` in a path with the node's
    * ID, so that all nodes can share one configuration file.

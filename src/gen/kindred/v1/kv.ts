@@ -656,7 +656,18 @@ export interface Operation {
    * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
    * deadline.
    */
-  timeout: Duration | undefined;
+  timeout:
+    | Duration
+    | undefined;
+  /**
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   */
+  traceparent?:
+    | string
+    | undefined;
+  /** The W3C `tracestate` that belongs to `traceparent`. */
+  tracestate?: string | undefined;
 }
 
 /** A group of results from a pipeline. */
@@ -805,6 +816,11 @@ export interface ScanRequest {
    * ordered. Default: false.
    */
   reverse: boolean;
+  /**
+   * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+   * responses that have a resume token but no rows. `CONTENT_GROUPS` is not allowed. Default: false.
+   */
+  conflictsOnly?: boolean | undefined;
 }
 
 /** What a scan returns for each key. */
@@ -3792,7 +3808,7 @@ export const PipelineRequest: MessageFns<PipelineRequest> = {
 };
 
 function createBaseOperation(): Operation {
-  return { id: 0, op: undefined, timeout: undefined };
+  return { id: 0, op: undefined, timeout: undefined, traceparent: undefined, tracestate: undefined };
 }
 
 export const Operation: MessageFns<Operation> = {
@@ -3819,6 +3835,12 @@ export const Operation: MessageFns<Operation> = {
     }
     if (message.timeout !== undefined) {
       Duration.encode(message.timeout, writer.uint32(42).fork()).join();
+    }
+    if (message.traceparent !== undefined) {
+      writer.uint32(66).string(message.traceparent);
+    }
+    if (message.tracestate !== undefined) {
+      writer.uint32(74).string(message.tracestate);
     }
     return writer;
   },
@@ -3892,6 +3914,22 @@ export const Operation: MessageFns<Operation> = {
             message.timeout = Duration.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.traceparent = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.tracestate = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3919,6 +3957,8 @@ export const Operation: MessageFns<Operation> = {
         ? { $case: "update", value: UpdateRequest.fromJSON(object.update) }
         : undefined,
       timeout: isSet(object.timeout) ? Duration.fromJSON(object.timeout) : undefined,
+      traceparent: isSet(object.traceparent) ? globalThis.String(object.traceparent) : undefined,
+      tracestate: isSet(object.tracestate) ? globalThis.String(object.tracestate) : undefined,
     };
   },
 
@@ -3940,6 +3980,12 @@ export const Operation: MessageFns<Operation> = {
     }
     if (message.timeout !== undefined) {
       obj.timeout = Duration.toJSON(message.timeout);
+    }
+    if (message.traceparent !== undefined) {
+      obj.traceparent = message.traceparent;
+    }
+    if (message.tracestate !== undefined) {
+      obj.tracestate = message.tracestate;
     }
     return obj;
   },
@@ -3985,6 +4031,8 @@ export const Operation: MessageFns<Operation> = {
     message.timeout = (object.timeout !== undefined && object.timeout !== null)
       ? Duration.fromPartial(object.timeout)
       : undefined;
+    message.traceparent = object.traceparent ?? undefined;
+    message.tracestate = object.tracestate ?? undefined;
     return message;
   },
 };
@@ -4467,7 +4515,15 @@ export const GetWriteOutcomeResponse: MessageFns<GetWriteOutcomeResponse> = {
 };
 
 function createBaseScanRequest(): ScanRequest {
-  return { range: undefined, content: 0, options: undefined, resumeToken: noBytes, limit: 0, reverse: false };
+  return {
+    range: undefined,
+    content: 0,
+    options: undefined,
+    resumeToken: noBytes,
+    limit: 0,
+    reverse: false,
+    conflictsOnly: undefined,
+  };
 }
 
 export const ScanRequest: MessageFns<ScanRequest> = {
@@ -4489,6 +4545,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     }
     if (message.reverse !== false) {
       writer.uint32(56).bool(message.reverse);
+    }
+    if (message.conflictsOnly !== undefined) {
+      writer.uint32(64).bool(message.conflictsOnly);
     }
     return writer;
   },
@@ -4554,6 +4613,14 @@ export const ScanRequest: MessageFns<ScanRequest> = {
             message.reverse = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.conflictsOnly = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4578,6 +4645,11 @@ export const ScanRequest: MessageFns<ScanRequest> = {
         : noBytes,
       limit: isSet(object.limit) ? globalThis.Number(object.limit) : 0,
       reverse: isSet(object.reverse) ? globalThis.Boolean(object.reverse) : false,
+      conflictsOnly: isSet(object.conflictsOnly)
+        ? globalThis.Boolean(object.conflictsOnly)
+        : isSet(object.conflicts_only)
+        ? globalThis.Boolean(object.conflicts_only)
+        : undefined,
     };
   },
 
@@ -4601,6 +4673,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     if (message.reverse !== false) {
       obj.reverse = message.reverse;
     }
+    if (message.conflictsOnly !== undefined) {
+      obj.conflictsOnly = message.conflictsOnly;
+    }
     return obj;
   },
 
@@ -4619,6 +4694,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.resumeToken = object.resumeToken ?? noBytes;
     message.limit = object.limit ?? 0;
     message.reverse = object.reverse ?? false;
+    message.conflictsOnly = object.conflictsOnly ?? undefined;
     return message;
   },
 };
