@@ -34,12 +34,12 @@ export const ConflictPolicy = {
   /** CONFLICT_POLICY_SIBLINGS - Keeps all concurrent versions as siblings until a client resolves them. */
   CONFLICT_POLICY_SIBLINGS: 1,
   /**
-   * CONFLICT_POLICY_LAST_WRITE_WINS - Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+   * CONFLICT_POLICY_LAST_WRITE_WINS - Keeps only the version with the latest `Version.written_at` and discards the other concurrent writes. All nodes
    * break ties in the same way.
    */
   CONFLICT_POLICY_LAST_WRITE_WINS: 2,
   /**
-   * CONFLICT_POLICY_LINEARIZABLE - Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+   * CONFLICT_POLICY_LINEARIZABLE - Prevents conflicts: every operation on a key takes effect at a single instant, and writes can be conditional.
    * Operations require a majority of the key's replicas.
    */
   CONFLICT_POLICY_LINEARIZABLE: 4,
@@ -97,28 +97,31 @@ export function conflictPolicyToJSON(object: ConflictPolicy): string {
 export interface Bucket {
   /** The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. */
   name: string;
-  /** The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer. */
+  /**
+   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+   * fewer than 3.
+   */
   replication: number;
   /** The consistency level of reads that don't specify one. Default: `QUORUM`. */
   defaultRead: ConsistencyLevel;
   /** The consistency level of writes that don't specify one. Default: `QUORUM`. */
   defaultWrite: ConsistencyLevel;
   /**
-   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
    * `HANDOFF_STRICT`.
    */
   defaultHandoff: Handoff;
-  /** The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`. */
+  /** The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`. */
   defaultDurability: Durability;
   /** How the bucket handles concurrent writes. Default: `CONFLICT_POLICY_SIBLINGS`. */
   conflictPolicy: ConflictPolicy;
   /** How writes without a context treat the stored versions. Default: `BLIND_WRITE_OVERWRITE`. */
   defaultBlindWrite: BlindWrite;
-  /** The number of siblings of one key at which the node starts to warn. Default: 25. */
+  /** The sibling count at which the node starts logging warnings about a key. Default: 25. */
   warnSiblings: number;
   /**
-   * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-   * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+   * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+   * The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
    */
   maxSiblings: number;
   /** The TTL of values that are written without an expiration. Default: unset, which means that they never expire. */
@@ -131,7 +134,7 @@ export interface Bucket {
 
 /** A request for one bucket. */
 export interface GetBucketRequest {
-  /** The name of the bucket. Default: the bucket `default`. */
+  /** The name of the bucket. Default: the `default` bucket. */
   name: string;
 }
 

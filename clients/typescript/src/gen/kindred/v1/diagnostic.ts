@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Duration } from "../../google/protobuf/duration.ts";
+import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { Node, NodeState, nodeStateFromJSON, nodeStateToJSON } from "./topology.ts";
 import { ItemStatus, Key, Version } from "./types.ts";
 
@@ -25,11 +26,14 @@ export interface InspectKeyRequest {
   includeData: boolean;
 }
 
-/** What the replicas of one key store. */
+/** The data that the replicas store for one key. */
 export interface InspectKeyResponse {
   /** One view for each replica, in preference order, including replicas that didn't respond. */
   replicas: ReplicaView[];
-  /** The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions. */
+  /**
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
+   */
   merged: Version[];
   /** A human-readable summary of one or two sentences. */
   explanation: string;
@@ -70,15 +74,143 @@ export interface GetNodeStatusResponse {
   node:
     | Node
     | undefined;
-  /** The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more. */
+  /**
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
+   */
   gauges: { [key: string]: number };
-  /** The problems that need an operator's attention, one sentence each. The list is empty if there are none. */
+  /**
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
+   */
   alarms: string[];
 }
 
 export interface GetNodeStatusResponse_GaugesEntry {
   key: string;
   value: number;
+}
+
+/** A request for the health of the members. */
+export interface GetClusterHealthRequest {
+  /**
+   * The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
+   * 100 in total.
+   */
+  nodeIds: string[];
+}
+
+/** The health of the members. */
+export interface GetClusterHealthResponse {
+  /** The ID of the responding node. */
+  nodeId: string;
+  /** One entry for each member that was asked, sorted by ID. */
+  members: MemberHealth[];
+}
+
+/** What one member reports about itself and the other members. */
+export interface MemberHealth {
+  /** The ID of the member. */
+  nodeId: string;
+  /** Why the member didn't respond. If this field is set, all following fields are empty. */
+  error:
+    | ItemStatus
+    | undefined;
+  /** When the member's process started. The counters restart at 0 whenever this value changes. */
+  startTime:
+    | Timestamp
+    | undefined;
+  /**
+   * How long the member had been running when it took this sample. To compute a rate, divide the change in a counter
+   * by the change in this field.
+   */
+  uptime:
+    | Duration
+    | undefined;
+  /** The same gauges as in `GetNodeStatusResponse`. */
+  gauges: { [key: string]: number };
+  /** The problems that need an operator's attention. */
+  alarms: Alarm[];
+  /** How the member sees each of the other members that were asked. */
+  peers: PeerView[];
+  /** What the member has done since it started. */
+  counters:
+    | MemberCounters
+    | undefined;
+  /** A histogram of the latency of the key operations that the member has coordinated, fastest bucket first. */
+  latency: LatencyBucket[];
+  /** The busiest keys and callers on the member, as `GetHotSpots` reports them by default. */
+  hotSpots:
+    | GetHotSpotsResponse
+    | undefined;
+  /** The size of the disk that holds the data directory. It is 0 for the memory engine. */
+  diskTotalBytes: number;
+  /** The free space on that disk. */
+  diskFreeBytes: number;
+  /** The size of the data directory. */
+  dataBytes: number;
+}
+
+export interface MemberHealth_GaugesEntry {
+  key: string;
+  value: number;
+}
+
+/** A problem that needs an operator's attention. */
+export interface Alarm {
+  /** A description of the problem. */
+  problem: string;
+  /** What to do about the problem. */
+  remedy: string;
+  /** The ID of the member that the problem concerns, if that is not the reporting member. */
+  peerId: string;
+}
+
+/** How one member sees another. */
+export interface PeerView {
+  /** The ID of the other member. */
+  nodeId: string;
+  /** The state of the other member. */
+  state: NodeState;
+  /** The suspicion level of the phi accrual failure detector. It grows while heartbeats are overdue. */
+  phi: number;
+  /** The number of hints that are waiting to be replayed to the other member. */
+  hints: number;
+  /**
+   * The time since the last successful anti-entropy exchange with the other member. It is unset if there has been
+   * none since the reporting member started.
+   */
+  lastSyncAgo: Duration | undefined;
+}
+
+/** Totals since a member started. */
+export interface MemberCounters {
+  /** The number of gets that the member has coordinated, including failed ones. */
+  reads: number;
+  /** The number of puts, deletes, touches and updates that the member has coordinated, including failed ones. */
+  writes: number;
+  /** The number of those reads and writes that failed for a reason other than an invalid request or a failed condition. */
+  errors: number;
+  /** The number of hints that the member has stored. */
+  hintsStored: number;
+  /** The number of hints that the member has replayed. */
+  hintsReplayed: number;
+  /** The number of stale replicas that the member has updated with read repair. */
+  readRepairs: number;
+  /** The number of records that anti-entropy has repaired on the member. */
+  antiEntropyRepairs: number;
+  /** The number of gets that found siblings. */
+  readsWithSiblings: number;
+}
+
+/** One bucket of a latency histogram. */
+export interface LatencyBucket {
+  /** The upper bound of the bucket. It is unset in the last bucket, which has no bound. */
+  upperBound:
+    | Duration
+    | undefined;
+  /** The number of operations that took at most `upper_bound`, including those in earlier buckets. */
+  count: number;
 }
 
 /** A request for the busiest keys and callers. */
@@ -93,7 +225,7 @@ export interface GetHotSpotsResponse {
   period:
     | Duration
     | undefined;
-  /** The estimated rate of all operations on keys. */
+  /** The estimated total rate of key operations. */
   operationsPerSecond: number;
   /** The most frequently read keys, busiest first. */
   read: HotKey[];
@@ -131,7 +263,10 @@ export interface MeasureDivergenceRequest {
 
 /** How much the replicas differ. */
 export interface MeasureDivergenceResponse {
-  /** The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys. */
+  /**
+   * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+   * node doesn't have enough keys.
+   */
   sampled: number;
   /** The number of compared keys whose replicas differed. */
   divergent: number;
@@ -142,8 +277,8 @@ export interface MeasureDivergenceResponse {
     | Duration
     | undefined;
   /**
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    */
   unansweredBy: string[];
 }
@@ -812,6 +947,1145 @@ export const GetNodeStatusResponse_GaugesEntry: MessageFns<GetNodeStatusResponse
   },
 };
 
+function createBaseGetClusterHealthRequest(): GetClusterHealthRequest {
+  return { nodeIds: [] };
+}
+
+export const GetClusterHealthRequest: MessageFns<GetClusterHealthRequest> = {
+  encode(message: GetClusterHealthRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.nodeIds) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetClusterHealthRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetClusterHealthRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeIds.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): GetClusterHealthRequest {
+    return {
+      nodeIds: globalThis.Array.isArray(object?.nodeIds)
+        ? object.nodeIds.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.node_ids)
+        ? object.node_ids.map((e: any) => globalThis.String(e))
+        : [],
+    };
+  },
+
+  toJSON(message: GetClusterHealthRequest): unknown {
+    const obj: any = {};
+    if (message.nodeIds?.length) {
+      obj.nodeIds = message.nodeIds;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<GetClusterHealthRequest>): GetClusterHealthRequest {
+    return GetClusterHealthRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetClusterHealthRequest>): GetClusterHealthRequest {
+    const message = createBaseGetClusterHealthRequest();
+    message.nodeIds = object.nodeIds?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseGetClusterHealthResponse(): GetClusterHealthResponse {
+  return { nodeId: "", members: [] };
+}
+
+export const GetClusterHealthResponse: MessageFns<GetClusterHealthResponse> = {
+  encode(message: GetClusterHealthResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    for (const v of message.members) {
+      MemberHealth.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetClusterHealthResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetClusterHealthResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.members.push(MemberHealth.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): GetClusterHealthResponse {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      members: globalThis.Array.isArray(object?.members)
+        ? object.members.map((e: any) => MemberHealth.fromJSON(e))
+        : [],
+    };
+  },
+
+  toJSON(message: GetClusterHealthResponse): unknown {
+    const obj: any = {};
+    if (message.nodeId !== "") {
+      obj.nodeId = message.nodeId;
+    }
+    if (message.members?.length) {
+      obj.members = message.members.map((e) => MemberHealth.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<GetClusterHealthResponse>): GetClusterHealthResponse {
+    return GetClusterHealthResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<GetClusterHealthResponse>): GetClusterHealthResponse {
+    const message = createBaseGetClusterHealthResponse();
+    message.nodeId = object.nodeId ?? "";
+    message.members = object.members?.map((e) => MemberHealth.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseMemberHealth(): MemberHealth {
+  return {
+    nodeId: "",
+    error: undefined,
+    startTime: undefined,
+    uptime: undefined,
+    gauges: {},
+    alarms: [],
+    peers: [],
+    counters: undefined,
+    latency: [],
+    hotSpots: undefined,
+    diskTotalBytes: 0,
+    diskFreeBytes: 0,
+    dataBytes: 0,
+  };
+}
+
+export const MemberHealth: MessageFns<MemberHealth> = {
+  encode(message: MemberHealth, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.error !== undefined) {
+      ItemStatus.encode(message.error, writer.uint32(18).fork()).join();
+    }
+    if (message.startTime !== undefined) {
+      Timestamp.encode(message.startTime, writer.uint32(26).fork()).join();
+    }
+    if (message.uptime !== undefined) {
+      Duration.encode(message.uptime, writer.uint32(34).fork()).join();
+    }
+    globalThis.Object.entries(message.gauges).forEach(([key, value]: [string, number]) => {
+      MemberHealth_GaugesEntry.encode({ key: key as any, value }, writer.uint32(42).fork()).join();
+    });
+    for (const v of message.alarms) {
+      Alarm.encode(v!, writer.uint32(50).fork()).join();
+    }
+    for (const v of message.peers) {
+      PeerView.encode(v!, writer.uint32(58).fork()).join();
+    }
+    if (message.counters !== undefined) {
+      MemberCounters.encode(message.counters, writer.uint32(66).fork()).join();
+    }
+    for (const v of message.latency) {
+      LatencyBucket.encode(v!, writer.uint32(74).fork()).join();
+    }
+    if (message.hotSpots !== undefined) {
+      GetHotSpotsResponse.encode(message.hotSpots, writer.uint32(82).fork()).join();
+    }
+    if (message.diskTotalBytes !== 0) {
+      writer.uint32(88).uint64(message.diskTotalBytes);
+    }
+    if (message.diskFreeBytes !== 0) {
+      writer.uint32(96).uint64(message.diskFreeBytes);
+    }
+    if (message.dataBytes !== 0) {
+      writer.uint32(104).uint64(message.dataBytes);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberHealth {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberHealth();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.error = ItemStatus.decode(reader, reader.uint32());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.startTime = Timestamp.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.uptime = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            const entry5 = MemberHealth_GaugesEntry.decode(reader, reader.uint32());
+            if (entry5.value !== undefined) {
+              message.gauges[entry5.key] = entry5.value;
+            }
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.alarms.push(Alarm.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.peers.push(PeerView.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.counters = MemberCounters.decode(reader, reader.uint32());
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.latency.push(LatencyBucket.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.hotSpots = GetHotSpotsResponse.decode(reader, reader.uint32());
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.diskTotalBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 12: {
+            if (tag !== 96) {
+              break;
+            }
+
+            message.diskFreeBytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.dataBytes = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): MemberHealth {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      error: isSet(object.error) ? ItemStatus.fromJSON(object.error) : undefined,
+      startTime: isSet(object.startTime)
+        ? fromJsonTimestamp(object.startTime)
+        : isSet(object.start_time)
+        ? fromJsonTimestamp(object.start_time)
+        : undefined,
+      uptime: isSet(object.uptime) ? Duration.fromJSON(object.uptime) : undefined,
+      gauges: isObject(object.gauges)
+        ? (globalThis.Object.entries(object.gauges) as [string, any][]).reduce(
+          (acc: { [key: string]: number }, [key, value]: [string, any]) => {
+            globalThis.Object.defineProperty(acc, key, {
+              value: globalThis.Number(value),
+              enumerable: true,
+              configurable: true,
+              writable: true,
+            });
+            return acc;
+          },
+          {},
+        )
+        : {},
+      alarms: globalThis.Array.isArray(object?.alarms) ? object.alarms.map((e: any) => Alarm.fromJSON(e)) : [],
+      peers: globalThis.Array.isArray(object?.peers) ? object.peers.map((e: any) => PeerView.fromJSON(e)) : [],
+      counters: isSet(object.counters) ? MemberCounters.fromJSON(object.counters) : undefined,
+      latency: globalThis.Array.isArray(object?.latency)
+        ? object.latency.map((e: any) => LatencyBucket.fromJSON(e))
+        : [],
+      hotSpots: isSet(object.hotSpots)
+        ? GetHotSpotsResponse.fromJSON(object.hotSpots)
+        : isSet(object.hot_spots)
+        ? GetHotSpotsResponse.fromJSON(object.hot_spots)
+        : undefined,
+      diskTotalBytes: isSet(object.diskTotalBytes)
+        ? globalThis.Number(object.diskTotalBytes)
+        : isSet(object.disk_total_bytes)
+        ? globalThis.Number(object.disk_total_bytes)
+        : 0,
+      diskFreeBytes: isSet(object.diskFreeBytes)
+        ? globalThis.Number(object.diskFreeBytes)
+        : isSet(object.disk_free_bytes)
+        ? globalThis.Number(object.disk_free_bytes)
+        : 0,
+      dataBytes: isSet(object.dataBytes)
+        ? globalThis.Number(object.dataBytes)
+        : isSet(object.data_bytes)
+        ? globalThis.Number(object.data_bytes)
+        : 0,
+    };
+  },
+
+  toJSON(message: MemberHealth): unknown {
+    const obj: any = {};
+    if (message.nodeId !== "") {
+      obj.nodeId = message.nodeId;
+    }
+    if (message.error !== undefined) {
+      obj.error = ItemStatus.toJSON(message.error);
+    }
+    if (message.startTime !== undefined) {
+      obj.startTime = fromTimestamp(message.startTime).toISOString();
+    }
+    if (message.uptime !== undefined) {
+      obj.uptime = Duration.toJSON(message.uptime);
+    }
+    if (message.gauges) {
+      const entries = globalThis.Object.entries(message.gauges) as [string, number][];
+      if (entries.length > 0) {
+        obj.gauges = {};
+        entries.forEach(([k, v]) => {
+          obj.gauges[k] = Math.round(v);
+        });
+      }
+    }
+    if (message.alarms?.length) {
+      obj.alarms = message.alarms.map((e) => Alarm.toJSON(e));
+    }
+    if (message.peers?.length) {
+      obj.peers = message.peers.map((e) => PeerView.toJSON(e));
+    }
+    if (message.counters !== undefined) {
+      obj.counters = MemberCounters.toJSON(message.counters);
+    }
+    if (message.latency?.length) {
+      obj.latency = message.latency.map((e) => LatencyBucket.toJSON(e));
+    }
+    if (message.hotSpots !== undefined) {
+      obj.hotSpots = GetHotSpotsResponse.toJSON(message.hotSpots);
+    }
+    if (message.diskTotalBytes !== 0) {
+      obj.diskTotalBytes = Math.round(message.diskTotalBytes);
+    }
+    if (message.diskFreeBytes !== 0) {
+      obj.diskFreeBytes = Math.round(message.diskFreeBytes);
+    }
+    if (message.dataBytes !== 0) {
+      obj.dataBytes = Math.round(message.dataBytes);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<MemberHealth>): MemberHealth {
+    return MemberHealth.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemberHealth>): MemberHealth {
+    const message = createBaseMemberHealth();
+    message.nodeId = object.nodeId ?? "";
+    message.error = (object.error !== undefined && object.error !== null)
+      ? ItemStatus.fromPartial(object.error)
+      : undefined;
+    message.startTime = (object.startTime !== undefined && object.startTime !== null)
+      ? Timestamp.fromPartial(object.startTime)
+      : undefined;
+    message.uptime = (object.uptime !== undefined && object.uptime !== null)
+      ? Duration.fromPartial(object.uptime)
+      : undefined;
+    message.gauges = (globalThis.Object.entries(object.gauges ?? {}) as [string, number][]).reduce(
+      (acc: { [key: string]: number }, [key, value]: [string, number]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.Number(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.alarms = object.alarms?.map((e) => Alarm.fromPartial(e)) || [];
+    message.peers = object.peers?.map((e) => PeerView.fromPartial(e)) || [];
+    message.counters = (object.counters !== undefined && object.counters !== null)
+      ? MemberCounters.fromPartial(object.counters)
+      : undefined;
+    message.latency = object.latency?.map((e) => LatencyBucket.fromPartial(e)) || [];
+    message.hotSpots = (object.hotSpots !== undefined && object.hotSpots !== null)
+      ? GetHotSpotsResponse.fromPartial(object.hotSpots)
+      : undefined;
+    message.diskTotalBytes = object.diskTotalBytes ?? 0;
+    message.diskFreeBytes = object.diskFreeBytes ?? 0;
+    message.dataBytes = object.dataBytes ?? 0;
+    return message;
+  },
+};
+
+function createBaseMemberHealth_GaugesEntry(): MemberHealth_GaugesEntry {
+  return { key: "", value: 0 };
+}
+
+export const MemberHealth_GaugesEntry: MessageFns<MemberHealth_GaugesEntry> = {
+  encode(message: MemberHealth_GaugesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== 0) {
+      writer.uint32(16).uint64(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberHealth_GaugesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberHealth_GaugesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.value = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): MemberHealth_GaugesEntry {
+    return {
+      key: isSet(object.key) ? globalThis.String(object.key) : "",
+      value: isSet(object.value) ? globalThis.Number(object.value) : 0,
+    };
+  },
+
+  toJSON(message: MemberHealth_GaugesEntry): unknown {
+    const obj: any = {};
+    if (message.key !== "") {
+      obj.key = message.key;
+    }
+    if (message.value !== 0) {
+      obj.value = Math.round(message.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<MemberHealth_GaugesEntry>): MemberHealth_GaugesEntry {
+    return MemberHealth_GaugesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemberHealth_GaugesEntry>): MemberHealth_GaugesEntry {
+    const message = createBaseMemberHealth_GaugesEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseAlarm(): Alarm {
+  return { problem: "", remedy: "", peerId: "" };
+}
+
+export const Alarm: MessageFns<Alarm> = {
+  encode(message: Alarm, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.problem !== "") {
+      writer.uint32(10).string(message.problem);
+    }
+    if (message.remedy !== "") {
+      writer.uint32(18).string(message.remedy);
+    }
+    if (message.peerId !== "") {
+      writer.uint32(26).string(message.peerId);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Alarm {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAlarm();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.problem = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.remedy = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.peerId = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): Alarm {
+    return {
+      problem: isSet(object.problem) ? globalThis.String(object.problem) : "",
+      remedy: isSet(object.remedy) ? globalThis.String(object.remedy) : "",
+      peerId: isSet(object.peerId)
+        ? globalThis.String(object.peerId)
+        : isSet(object.peer_id)
+        ? globalThis.String(object.peer_id)
+        : "",
+    };
+  },
+
+  toJSON(message: Alarm): unknown {
+    const obj: any = {};
+    if (message.problem !== "") {
+      obj.problem = message.problem;
+    }
+    if (message.remedy !== "") {
+      obj.remedy = message.remedy;
+    }
+    if (message.peerId !== "") {
+      obj.peerId = message.peerId;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<Alarm>): Alarm {
+    return Alarm.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Alarm>): Alarm {
+    const message = createBaseAlarm();
+    message.problem = object.problem ?? "";
+    message.remedy = object.remedy ?? "";
+    message.peerId = object.peerId ?? "";
+    return message;
+  },
+};
+
+function createBasePeerView(): PeerView {
+  return { nodeId: "", state: 0, phi: 0, hints: 0, lastSyncAgo: undefined };
+}
+
+export const PeerView: MessageFns<PeerView> = {
+  encode(message: PeerView, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.nodeId !== "") {
+      writer.uint32(10).string(message.nodeId);
+    }
+    if (message.state !== 0) {
+      writer.uint32(16).int32(message.state);
+    }
+    if (message.phi !== 0) {
+      writer.uint32(25).double(message.phi);
+    }
+    if (message.hints !== 0) {
+      writer.uint32(32).uint64(message.hints);
+    }
+    if (message.lastSyncAgo !== undefined) {
+      Duration.encode(message.lastSyncAgo, writer.uint32(42).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeerView {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeerView();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeId = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.state = reader.int32() as any;
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.phi = reader.double();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.hints = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.lastSyncAgo = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): PeerView {
+    return {
+      nodeId: isSet(object.nodeId)
+        ? globalThis.String(object.nodeId)
+        : isSet(object.node_id)
+        ? globalThis.String(object.node_id)
+        : "",
+      state: isSet(object.state) ? nodeStateFromJSON(object.state) : 0,
+      phi: isSet(object.phi) ? globalThis.Number(object.phi) : 0,
+      hints: isSet(object.hints) ? globalThis.Number(object.hints) : 0,
+      lastSyncAgo: isSet(object.lastSyncAgo)
+        ? Duration.fromJSON(object.lastSyncAgo)
+        : isSet(object.last_sync_ago)
+        ? Duration.fromJSON(object.last_sync_ago)
+        : undefined,
+    };
+  },
+
+  toJSON(message: PeerView): unknown {
+    const obj: any = {};
+    if (message.nodeId !== "") {
+      obj.nodeId = message.nodeId;
+    }
+    if (message.state !== 0) {
+      obj.state = nodeStateToJSON(message.state);
+    }
+    if (message.phi !== 0) {
+      obj.phi = floatToJson(message.phi);
+    }
+    if (message.hints !== 0) {
+      obj.hints = Math.round(message.hints);
+    }
+    if (message.lastSyncAgo !== undefined) {
+      obj.lastSyncAgo = Duration.toJSON(message.lastSyncAgo);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<PeerView>): PeerView {
+    return PeerView.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PeerView>): PeerView {
+    const message = createBasePeerView();
+    message.nodeId = object.nodeId ?? "";
+    message.state = object.state ?? 0;
+    message.phi = object.phi ?? 0;
+    message.hints = object.hints ?? 0;
+    message.lastSyncAgo = (object.lastSyncAgo !== undefined && object.lastSyncAgo !== null)
+      ? Duration.fromPartial(object.lastSyncAgo)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseMemberCounters(): MemberCounters {
+  return {
+    reads: 0,
+    writes: 0,
+    errors: 0,
+    hintsStored: 0,
+    hintsReplayed: 0,
+    readRepairs: 0,
+    antiEntropyRepairs: 0,
+    readsWithSiblings: 0,
+  };
+}
+
+export const MemberCounters: MessageFns<MemberCounters> = {
+  encode(message: MemberCounters, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.reads !== 0) {
+      writer.uint32(8).uint64(message.reads);
+    }
+    if (message.writes !== 0) {
+      writer.uint32(16).uint64(message.writes);
+    }
+    if (message.errors !== 0) {
+      writer.uint32(24).uint64(message.errors);
+    }
+    if (message.hintsStored !== 0) {
+      writer.uint32(32).uint64(message.hintsStored);
+    }
+    if (message.hintsReplayed !== 0) {
+      writer.uint32(40).uint64(message.hintsReplayed);
+    }
+    if (message.readRepairs !== 0) {
+      writer.uint32(48).uint64(message.readRepairs);
+    }
+    if (message.antiEntropyRepairs !== 0) {
+      writer.uint32(56).uint64(message.antiEntropyRepairs);
+    }
+    if (message.readsWithSiblings !== 0) {
+      writer.uint32(64).uint64(message.readsWithSiblings);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MemberCounters {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMemberCounters();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.reads = longToNumber(reader.uint64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.writes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.errors = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.hintsStored = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.hintsReplayed = longToNumber(reader.uint64());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.readRepairs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.antiEntropyRepairs = longToNumber(reader.uint64());
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.readsWithSiblings = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): MemberCounters {
+    return {
+      reads: isSet(object.reads) ? globalThis.Number(object.reads) : 0,
+      writes: isSet(object.writes) ? globalThis.Number(object.writes) : 0,
+      errors: isSet(object.errors) ? globalThis.Number(object.errors) : 0,
+      hintsStored: isSet(object.hintsStored)
+        ? globalThis.Number(object.hintsStored)
+        : isSet(object.hints_stored)
+        ? globalThis.Number(object.hints_stored)
+        : 0,
+      hintsReplayed: isSet(object.hintsReplayed)
+        ? globalThis.Number(object.hintsReplayed)
+        : isSet(object.hints_replayed)
+        ? globalThis.Number(object.hints_replayed)
+        : 0,
+      readRepairs: isSet(object.readRepairs)
+        ? globalThis.Number(object.readRepairs)
+        : isSet(object.read_repairs)
+        ? globalThis.Number(object.read_repairs)
+        : 0,
+      antiEntropyRepairs: isSet(object.antiEntropyRepairs)
+        ? globalThis.Number(object.antiEntropyRepairs)
+        : isSet(object.anti_entropy_repairs)
+        ? globalThis.Number(object.anti_entropy_repairs)
+        : 0,
+      readsWithSiblings: isSet(object.readsWithSiblings)
+        ? globalThis.Number(object.readsWithSiblings)
+        : isSet(object.reads_with_siblings)
+        ? globalThis.Number(object.reads_with_siblings)
+        : 0,
+    };
+  },
+
+  toJSON(message: MemberCounters): unknown {
+    const obj: any = {};
+    if (message.reads !== 0) {
+      obj.reads = Math.round(message.reads);
+    }
+    if (message.writes !== 0) {
+      obj.writes = Math.round(message.writes);
+    }
+    if (message.errors !== 0) {
+      obj.errors = Math.round(message.errors);
+    }
+    if (message.hintsStored !== 0) {
+      obj.hintsStored = Math.round(message.hintsStored);
+    }
+    if (message.hintsReplayed !== 0) {
+      obj.hintsReplayed = Math.round(message.hintsReplayed);
+    }
+    if (message.readRepairs !== 0) {
+      obj.readRepairs = Math.round(message.readRepairs);
+    }
+    if (message.antiEntropyRepairs !== 0) {
+      obj.antiEntropyRepairs = Math.round(message.antiEntropyRepairs);
+    }
+    if (message.readsWithSiblings !== 0) {
+      obj.readsWithSiblings = Math.round(message.readsWithSiblings);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<MemberCounters>): MemberCounters {
+    return MemberCounters.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MemberCounters>): MemberCounters {
+    const message = createBaseMemberCounters();
+    message.reads = object.reads ?? 0;
+    message.writes = object.writes ?? 0;
+    message.errors = object.errors ?? 0;
+    message.hintsStored = object.hintsStored ?? 0;
+    message.hintsReplayed = object.hintsReplayed ?? 0;
+    message.readRepairs = object.readRepairs ?? 0;
+    message.antiEntropyRepairs = object.antiEntropyRepairs ?? 0;
+    message.readsWithSiblings = object.readsWithSiblings ?? 0;
+    return message;
+  },
+};
+
+function createBaseLatencyBucket(): LatencyBucket {
+  return { upperBound: undefined, count: 0 };
+}
+
+export const LatencyBucket: MessageFns<LatencyBucket> = {
+  encode(message: LatencyBucket, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.upperBound !== undefined) {
+      Duration.encode(message.upperBound, writer.uint32(10).fork()).join();
+    }
+    if (message.count !== 0) {
+      writer.uint32(16).uint64(message.count);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LatencyBucket {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLatencyBucket();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.upperBound = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.count = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): LatencyBucket {
+    return {
+      upperBound: isSet(object.upperBound)
+        ? Duration.fromJSON(object.upperBound)
+        : isSet(object.upper_bound)
+        ? Duration.fromJSON(object.upper_bound)
+        : undefined,
+      count: isSet(object.count) ? globalThis.Number(object.count) : 0,
+    };
+  },
+
+  toJSON(message: LatencyBucket): unknown {
+    const obj: any = {};
+    if (message.upperBound !== undefined) {
+      obj.upperBound = Duration.toJSON(message.upperBound);
+    }
+    if (message.count !== 0) {
+      obj.count = Math.round(message.count);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<LatencyBucket>): LatencyBucket {
+    return LatencyBucket.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<LatencyBucket>): LatencyBucket {
+    const message = createBaseLatencyBucket();
+    message.upperBound = (object.upperBound !== undefined && object.upperBound !== null)
+      ? Duration.fromPartial(object.upperBound)
+      : undefined;
+    message.count = object.count ?? 0;
+    return message;
+  },
+};
+
 function createBaseGetHotSpotsRequest(): GetHotSpotsRequest {
   return { limit: 0 };
 }
@@ -1452,6 +2726,18 @@ export const DiagnosticServiceDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+     * an error, and doesn't fail the call.
+     */
+    getClusterHealth: {
+      name: "GetClusterHealth",
+      requestType: GetClusterHealthRequest as typeof GetClusterHealthRequest,
+      requestStream: false,
+      responseType: GetClusterHealthResponse as typeof GetClusterHealthResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Returns the busiest keys and callers on the responding node over roughly the last ten seconds. */
     getHotSpots: {
       name: "GetHotSpots",
@@ -1484,6 +2770,14 @@ export interface DiagnosticServiceImplementation<CallContextExt = {}> {
     request: GetNodeStatusRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetNodeStatusResponse>>;
+  /**
+   * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+   * an error, and doesn't fail the call.
+   */
+  getClusterHealth(
+    request: GetClusterHealthRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<GetClusterHealthResponse>>;
   /** Returns the busiest keys and callers on the responding node over roughly the last ten seconds. */
   getHotSpots(
     request: GetHotSpotsRequest,
@@ -1507,6 +2801,14 @@ export interface DiagnosticServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<GetNodeStatusRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetNodeStatusResponse>;
+  /**
+   * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+   * an error, and doesn't fail the call.
+   */
+  getClusterHealth(
+    request: DeepPartial<GetClusterHealthRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<GetClusterHealthResponse>;
   /** Returns the busiest keys and callers on the responding node over roughly the last ten seconds. */
   getHotSpots(
     request: DeepPartial<GetHotSpotsRequest>,
@@ -1531,6 +2833,39 @@ export type DeepPartial<T> = T extends Builtin ? T
   : T extends { $case: string; value: unknown } ? { $case: T["$case"]; value?: DeepPartial<T["value"]> }
   : T extends {} ? { [K in keyof T]?: DeepPartial<T[K]> }
   : Partial<T>;
+
+function toTimestamp(date: Date): Timestamp {
+  const seconds = Math.trunc(date.getTime() / 1_000);
+  const nanos = (date.getTime() % 1_000) * 1_000_000;
+  return { seconds, nanos };
+}
+
+function fromTimestamp(t: Timestamp): Date {
+  let millis = (t.seconds || 0) * 1_000;
+  millis += (t.nanos || 0) / 1_000_000;
+  return new globalThis.Date(millis);
+}
+
+const timestampFractionRegex = /:\d{2}\.\d+/;
+
+function fromJsonTimestamp(o: any): Timestamp {
+  if (o instanceof globalThis.Date) {
+    return toTimestamp(o);
+  } else if (typeof o === "string") {
+    // Date only keeps milliseconds, and parses longer fractions in an engine-specific way,
+    // so parse the fractional seconds ourselves and give Date only the whole seconds
+    const fraction = timestampFractionRegex.exec(o);
+    if (fraction === null) {
+      return toTimestamp(new globalThis.Date(o));
+    }
+    const fractionNanos = Number(fraction[0].slice(4, 13).padEnd(9, "0"));
+    const wholeSeconds = new globalThis.Date(o.replace(fraction[0], fraction[0].slice(0, 3)));
+    const timestamp = toTimestamp(new globalThis.Date(wholeSeconds.getTime() + Math.trunc(fractionNanos / 1_000_000)));
+    return { ...timestamp, nanos: (timestamp.nanos ?? 0) + (fractionNanos % 1_000_000) };
+  } else {
+    return Timestamp.fromJSON(o);
+  }
+}
 
 function longToNumber(int64: { toString(): string }): number {
   const num = globalThis.Number(int64.toString());

@@ -45,15 +45,15 @@ export interface GetResponse {
   /** Whether the key has one version, several versions or none. */
   state: GetResponse_State;
   /**
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    */
   versions: Version[];
   /**
-   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-   * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-   * this cluster.
+   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+   * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+   * cluster.
    */
   context: Uint8Array;
   /** Details of how the read was served. */
@@ -61,8 +61,8 @@ export interface GetResponse {
     | ReadReport
     | undefined;
   /**
-   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-   * deleted in between. It is 0 if the key was never written.
+   * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+   * even if the key is deleted and re-created. It is 0 if the key was never written.
    */
   revision?: number | undefined;
 }
@@ -71,11 +71,14 @@ export interface GetResponse {
 export const GetResponse_State = {
   /** STATE_UNSPECIFIED - Never sent. */
   STATE_UNSPECIFIED: 0,
-  /** STATE_FOUND - The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose. */
+  /**
+   * STATE_FOUND - The response contains exactly one version. Either the key has no siblings, or `CONFLICT_MODE_PICK_LATEST`
+   * selected one of them.
+   */
   STATE_FOUND: 1,
   /** STATE_CONFLICT - The key has siblings. Merge them, and write the result with `context`. */
   STATE_CONFLICT: 2,
-  /** STATE_ABSENT - The key was never written, was deleted or has expired. */
+  /** STATE_ABSENT - The key was never written, was deleted, or has expired. */
   STATE_ABSENT: 3,
   UNRECOGNIZED: -1,
 } as const;
@@ -141,9 +144,9 @@ export interface PutRequest {
   causality:
     | //
     /**
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      */
     { $case: "context"; value: Uint8Array }
     | //
@@ -161,8 +164,8 @@ export interface PutRequest {
   expiry:
     | //
     /**
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      */
     { $case: "ttl"; value: Duration }
     | //
@@ -174,8 +177,8 @@ export interface PutRequest {
     | //
     /**
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * time applies. The new version never expires if one of those values never expires, or if the write replaces
-     * nothing. Must be true if set.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+     * never expires if there is no value to replace. If you set this field, it must be true.
      */
     { $case: "keepExpiry"; value: boolean }
     | undefined;
@@ -184,36 +187,36 @@ export interface PutRequest {
     | WriteOptions
     | undefined;
   /**
-   * Whether to return the current value when the condition is false. Default: false, which returns only the current
-   * revision and context.
+   * Whether to return the current value when the condition is false. Default: false, in which case the response
+   * contains only the current revision and context.
    */
   returnCurrent?: boolean | undefined;
 }
 
 /**
- * A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
- * Conditions are available only in linearizable buckets.
+ * A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
+ * atomically. Conditions are available only in linearizable buckets.
  */
 export interface Condition {
-  /** The test to perform. Required. */
+  /** The condition to check. Required. */
   test:
     | //
-    /** Requires that the key was never written, was deleted or has expired. Must be true if set. */
+    /** Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true. */
     { $case: "absent"; value: boolean }
     | //
-    /** Requires that the key has a value. Must be true if set. */
+    /** Requires that the key has a value. If you set this field, it must be true. */
     { $case: "present"; value: boolean }
     | //
     /**
-     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-     * garbage-collected, the revision of an absent key may not match even though the key was not written.
+     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+     * change the revision of an absent key even without a new write.
      */
     { $case: "revision"; value: number }
     | //
     /**
-     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-     * and then changed back. The limit is `Bucket.max_value_bytes`.
+     * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+     * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
      */
     { $case: "data"; value: Uint8Array }
     | undefined;
@@ -222,16 +225,16 @@ export interface Condition {
 /** The result of a put. */
 export interface PutResponse {
   /**
-   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-   * was written.
+   * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+   * not met and nothing was written.
    */
   applied?:
     | boolean
     | undefined;
   /**
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-   * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-   * applied, the context covers the current state.
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+   * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+   * not applied, the context covers the current state.
    */
   context: Uint8Array;
   /** The dot of the version that this write created. */
@@ -242,23 +245,23 @@ export interface PutResponse {
   current?:
     | GetResponse
     | undefined;
-  /** How far the write had been replicated when the server responded. */
+  /** The replication status of the write at the time of the response. */
   report:
     | WriteReport
     | undefined;
   /**
-   * The number of versions, including deletions, that a read of the coordinating replica would have returned right
-   * after this write. Other replicas may have more.
+   * The number of versions, including deletions, that a read from the coordinating replica would have returned right
+   * after this write. Other replicas may have more versions.
    *
-   * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-   * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-   * since been replaced, or because the write is stored only as hints so far.
+   * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+   * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+   * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
    */
   versionsHeld: number;
   /**
-   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-   * linearizable buckets. A lock uses it as its fencing token.
+   * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+   * buckets. Locks use the revision as their fencing token.
    */
   revision?: number | undefined;
 }
@@ -273,9 +276,9 @@ export interface DeleteRequest {
   causality:
     | //
     /**
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      */
     { $case: "context"; value: Uint8Array }
     | //
@@ -299,9 +302,9 @@ export interface DeleteRequest {
     | boolean
     | undefined;
   /**
-   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-   * buckets, a deletion with a context always preserves later writes. Default: false.
+   * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+   * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+   * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
    */
   keepsLater?: boolean | undefined;
 }
@@ -313,15 +316,15 @@ export interface DeleteResponse {
     | boolean
     | undefined;
   /**
-   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-   * creates the key again. If the deletion was not applied, the context covers the current state.
+   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+   * re-create the key. If the deletion was not applied, the context covers the current state.
    */
   context: Uint8Array;
   /** The current state of the key. See `PutResponse.current`. */
   current?:
     | GetResponse
     | undefined;
-  /** How far the deletion had been replicated when the server responded. */
+  /** The replication status of the deletion at the time of the response. */
   report:
     | WriteReport
     | undefined;
@@ -330,8 +333,8 @@ export interface DeleteResponse {
     | Dot
     | undefined;
   /**
-   * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-   * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+   * The number of versions, including this deletion, that a read from the coordinating replica would have returned
+   * right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
    * `PutResponse.versions_held`.
    */
   versionsHeld: number;
@@ -347,13 +350,13 @@ export interface TouchRequest {
     | undefined;
   /**
    * When the key expires. Required. In linearizable buckets, a touch never shortens the key's lifetime, so a delayed
-   * touch is harmless. To shorten the lifetime there, put the value again.
+   * touch is harmless. To shorten the lifetime of a linearizable key, write the value again with `Put`.
    */
   expiry:
     | //
     /**
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      */
     { $case: "ttl"; value: Duration }
     | //
@@ -363,13 +366,13 @@ export interface TouchRequest {
      */
     { $case: "expireTime"; value: Timestamp }
     | //
-    /** Removes the expiration time. Must be true if set. */
+    /** Removes the expiration time. If you set this field, it must be true. */
     { $case: "never"; value: boolean }
     | undefined;
   /**
-   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-   * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-   * (`CONFLICT`). Default: empty, which touches the stored version.
+   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+   * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+   * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
    */
   context: Uint8Array;
   /** The write options. Default: the bucket's settings. */
@@ -379,13 +382,13 @@ export interface TouchRequest {
 /** The result of a touch. */
 export interface TouchResponse {
   /**
-   * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+   * Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
    * written.
    */
   applied: boolean;
   /** A context that covers the current state of the key, at most 4 KiB. */
   context: Uint8Array;
-  /** How far the write had been replicated when the server responded. It is unset if the touch was not applied. */
+  /** The replication status of the write at the time of the response. It is unset if the touch was not applied. */
   report: WriteReport | undefined;
 }
 
@@ -396,58 +399,62 @@ export interface UpdateRequest {
     | Key
     | undefined;
   /**
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    */
   changes: Change[];
   /**
-   * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-   * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-   * which covers everything that a quorum of replicas holds.
+   * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+   * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+   * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    */
   context: Uint8Array;
   /**
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    */
   ttl:
     | Duration
     | undefined;
   /**
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    */
   options: WriteOptions | undefined;
 }
 
 /**
- * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
- * change two separate fields.
+ * One change to a CRDT. A field is identified by its name and its type, so a `count` and an `assign` with the same path
+ * affect two separate fields.
  */
 export interface Change {
   /**
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    */
   path: string[];
   /** The change to make. Required. Every change except `remove` creates the field if it doesn't exist. */
   change:
     | //
-    /** Adds this amount to a counter. A negative amount subtracts. */
+    /** Adds this amount to a counter. Use a negative amount to decrement the counter. */
     { $case: "count"; value: string }
     | //
     /** Adds this amount to a grow-only counter. */
     { $case: "countUp"; value: string }
     | //
-    /** Raises a maximum to this number if it is currently smaller. */
+    /** Updates a field that tracks a maximum. The field is set to this number if its current value is smaller. */
     { $case: "atLeast"; value: string }
     | //
-    /** Lowers a minimum to this number if it is currently larger. */
+    /** Updates a field that tracks a minimum. The field is set to this number if its current value is larger. */
     { $case: "atMost"; value: string }
     | //
-    /** Enables or disables a flag. If both happen concurrently, the flag is enabled. */
+    /** Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled. */
     { $case: "flag"; value: boolean }
     | //
     /** Assigns a value to a register. The latest assignment wins. */
@@ -456,18 +463,18 @@ export interface Change {
     /** Adds or removes members of a set. If a member is added and removed concurrently, it stays in the set. */
     { $case: "set"; value: SetChange }
     | //
-    /** Adds or removes members of a set in which a removed member can never be added again. */
+    /** Adds or removes members of a two-phase set, in which a removed member can never be added again. */
     { $case: "onceSet"; value: SetChange }
     | //
     /**
-     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-     * Must be true if set.
+     * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+     * removal. If you set this field, it must be true.
      */
     { $case: "remove"; value: boolean }
     | //
     /**
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      */
     { $case: "runningTotal"; value: RunningTotal }
     | undefined;
@@ -475,16 +482,17 @@ export interface Change {
 
 /**
  * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
- * has no effect, no matter when it arrives or through which node.
+ * has no effect, no matter when it arrives or which node receives it.
  *
- * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
- * determines its outcome: an amount that the next total leaves out is not counted.
+ * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, you decide
+ * whether its increments count. Include them in the next call's total to count them, or leave them out to discard them.
  */
 export interface RunningTotal {
   /**
-   * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-   * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-   * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+   * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+   * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+   * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+   * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    */
   writerId: Uint8Array;
   /**
@@ -500,8 +508,8 @@ export interface RunningTotal {
 }
 
 /**
- * The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
- * ends up in the set, except in a `once_set`.
+ * The members to add to and remove from a set. Each member must be 1 to 1,024 bytes long. A member that appears in both
+ * lists ends up in the set, unless the set is a `once_set`.
  */
 export interface SetChange {
   /** The members to add. */
@@ -517,11 +525,12 @@ export interface UpdateResponse {
     | MergedValue
     | undefined;
   /**
-   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-   * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+   * removals affect only that state. To read your own update at any consistency level, pass it as
+   * `ReadOptions.min_context`.
    */
   context: Uint8Array;
-  /** How far the update had been replicated when the server responded. */
+  /** The replication status of the update at the time of the response. */
   report:
     | WriteReport
     | undefined;
@@ -536,8 +545,8 @@ export interface UpdateResponse {
 /** A request to read multiple keys. */
 export interface BatchGetRequest {
   /**
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    */
   keys: Key[];
   /** The read options for all keys. `min_context` is not allowed, because a context belongs to a single key. */
@@ -575,13 +584,14 @@ export interface Mutation {
 /** A request to write multiple keys. */
 export interface BatchWriteRequest {
   /**
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    */
   mutations: Mutation[];
   /**
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    */
   options: WriteOptions | undefined;
 }
@@ -594,7 +604,7 @@ export interface BatchWriteResponse {
   status:
     | ItemStatus
     | undefined;
-  /** The result, which has the same kind as the mutation. It is unset if the item failed. */
+  /** The result, whose type matches the mutation. It is unset if the item failed. */
   result:
     | //
     /** The result of a put. */
@@ -611,8 +621,8 @@ export interface BatchWriteResponse {
 /** A group of operations sent on a pipeline. */
 export interface PipelineRequest {
   /**
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    */
   operations: Operation[];
 }
@@ -640,10 +650,22 @@ export interface Operation {
     { $case: "update"; value: UpdateRequest }
     | undefined;
   /**
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    */
-  timeout: Duration | undefined;
+  timeout:
+    | Duration
+    | undefined;
+  /**
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   */
+  traceparent?:
+    | string
+    | undefined;
+  /** The W3C `tracestate` that belongs to `traceparent`. */
+  tracestate?: string | undefined;
 }
 
 /** A group of results from a pipeline. */
@@ -660,7 +682,7 @@ export interface OperationResult {
   status:
     | ItemStatus
     | undefined;
-  /** The result, which has the same kind as the operation. It is unset if the operation failed. */
+  /** The result, whose type matches the operation. It is unset if the operation failed. */
   result:
     | //
     /** The result of a get. */
@@ -682,13 +704,16 @@ export interface OperationResult {
 
 /** A request for the outcome of one write. */
 export interface GetWriteOutcomeRequest {
-  /** The key of the write. Required. */
+  /** The key that the write targeted. Required. */
   key:
     | Key
     | undefined;
   /** The request ID of the write, exactly 16 bytes. Required. */
   requestId: Uint8Array;
-  /** How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings. */
+  /**
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
+   */
   options: ReadOptions | undefined;
 }
 
@@ -696,7 +721,7 @@ export interface GetWriteOutcomeRequest {
 export interface GetWriteOutcomeResponse {
   /** Whether the write was found. */
   outcome: GetWriteOutcomeResponse_Outcome;
-  /** The dot of the version that the write created. It is set with `OUTCOME_APPLIED`. */
+  /** The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`. */
   dot:
     | Dot
     | undefined;
@@ -711,8 +736,9 @@ export const GetWriteOutcomeResponse_Outcome = {
   /** OUTCOME_APPLIED - The write was applied. */
   OUTCOME_APPLIED: 1,
   /**
-   * OUTCOME_NOT_SEEN - None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-   * later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
+   * OUTCOME_NOT_SEEN - None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+   * replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+   * the write was not applied.
    */
   OUTCOME_NOT_SEEN: 2,
   UNRECOGNIZED: -1,
@@ -769,16 +795,16 @@ export interface ScanRequest {
   /** What to return for each key. Default: `CONTENT_KEYS`. */
   content: ScanRequest_Content;
   /**
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    */
   options:
     | ReadOptions
     | undefined;
   /**
-   * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-   * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-   * which starts at the beginning.
+   * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+   * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+   * starts the scan from the beginning.
    */
   resumeToken: Uint8Array;
   /** The maximum number of rows to return. Default: 0, which means no limit. */
@@ -788,6 +814,11 @@ export interface ScanRequest {
    * ordered. Default: false.
    */
   reverse: boolean;
+  /**
+   * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+   * responses that have a resume token but no rows. `CONTENT_GROUPS` is not allowed. Default: false.
+   */
+  conflictsOnly?: boolean | undefined;
 }
 
 /** What a scan returns for each key. */
@@ -801,9 +832,9 @@ export const ScanRequest_Content = {
   /** CONTENT_COUNT - Returns no rows, only the totals in `ScanResponse.progress`. */
   CONTENT_COUNT: 3,
   /**
-   * CONTENT_GROUPS - Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
-   * particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
-   * bucket.
+   * CONTENT_GROUPS - Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
+   * are returned in no particular order. The scan skips from one group to the next instead of reading every key.
+   * `range` must specify only the bucket.
    */
   CONTENT_GROUPS: 4,
   UNRECOGNIZED: -1,
@@ -863,19 +894,22 @@ export function scanRequest_ContentToJSON(object: ScanRequest_Content): string {
 }
 
 /**
- * One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
- * earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
- * token.
+ * One page of a scan. The stream ends after a message that has `done` set, or after `ScanRequest.limit` rows. If the
+ * stream ends earlier, with or without an error, the rows that you received are still valid, and you can continue from
+ * the last resume token.
  */
 export interface ScanResponse {
-  /** The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress. */
+  /**
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
+   */
   rows: ScanRow[];
   /**
-   * A token that continues the scan after the last row of this message. It is always set and stays valid for the
-   * lifetime of the cluster.
+   * A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+   * of the cluster.
    */
   resumeToken: Uint8Array;
-  /** The progress of the whole scan, including the parts before `ScanRequest.resume_token`. */
+  /** The progress of the whole scan, including the work that was done before it was resumed. */
   progress:
     | ScanProgress
     | undefined;
@@ -897,9 +931,12 @@ export interface ScanRow {
 export interface ScanProgress {
   /** The fraction of the bucket that has been scanned, from 0 to 1. */
   fraction: number;
-  /** The number of keys found. It is also set with `CONTENT_COUNT`. */
+  /** The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`. */
   rows: number;
-  /** The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values. */
+  /**
+   * The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+   * values.
+   */
   bytes: number;
 }
 
@@ -3769,7 +3806,7 @@ export const PipelineRequest: MessageFns<PipelineRequest> = {
 };
 
 function createBaseOperation(): Operation {
-  return { id: 0, op: undefined, timeout: undefined };
+  return { id: 0, op: undefined, timeout: undefined, traceparent: undefined, tracestate: undefined };
 }
 
 export const Operation: MessageFns<Operation> = {
@@ -3796,6 +3833,12 @@ export const Operation: MessageFns<Operation> = {
     }
     if (message.timeout !== undefined) {
       Duration.encode(message.timeout, writer.uint32(42).fork()).join();
+    }
+    if (message.traceparent !== undefined) {
+      writer.uint32(66).string(message.traceparent);
+    }
+    if (message.tracestate !== undefined) {
+      writer.uint32(74).string(message.tracestate);
     }
     return writer;
   },
@@ -3869,6 +3912,22 @@ export const Operation: MessageFns<Operation> = {
             message.timeout = Duration.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.traceparent = reader.string();
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.tracestate = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3896,6 +3955,8 @@ export const Operation: MessageFns<Operation> = {
         ? { $case: "update", value: UpdateRequest.fromJSON(object.update) }
         : undefined,
       timeout: isSet(object.timeout) ? Duration.fromJSON(object.timeout) : undefined,
+      traceparent: isSet(object.traceparent) ? globalThis.String(object.traceparent) : undefined,
+      tracestate: isSet(object.tracestate) ? globalThis.String(object.tracestate) : undefined,
     };
   },
 
@@ -3917,6 +3978,12 @@ export const Operation: MessageFns<Operation> = {
     }
     if (message.timeout !== undefined) {
       obj.timeout = Duration.toJSON(message.timeout);
+    }
+    if (message.traceparent !== undefined) {
+      obj.traceparent = message.traceparent;
+    }
+    if (message.tracestate !== undefined) {
+      obj.tracestate = message.tracestate;
     }
     return obj;
   },
@@ -3962,6 +4029,8 @@ export const Operation: MessageFns<Operation> = {
     message.timeout = (object.timeout !== undefined && object.timeout !== null)
       ? Duration.fromPartial(object.timeout)
       : undefined;
+    message.traceparent = object.traceparent ?? undefined;
+    message.tracestate = object.tracestate ?? undefined;
     return message;
   },
 };
@@ -4444,7 +4513,15 @@ export const GetWriteOutcomeResponse: MessageFns<GetWriteOutcomeResponse> = {
 };
 
 function createBaseScanRequest(): ScanRequest {
-  return { range: undefined, content: 0, options: undefined, resumeToken: new Uint8Array(0), limit: 0, reverse: false };
+  return {
+    range: undefined,
+    content: 0,
+    options: undefined,
+    resumeToken: new Uint8Array(0),
+    limit: 0,
+    reverse: false,
+    conflictsOnly: undefined,
+  };
 }
 
 export const ScanRequest: MessageFns<ScanRequest> = {
@@ -4466,6 +4543,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     }
     if (message.reverse !== false) {
       writer.uint32(56).bool(message.reverse);
+    }
+    if (message.conflictsOnly !== undefined) {
+      writer.uint32(64).bool(message.conflictsOnly);
     }
     return writer;
   },
@@ -4531,6 +4611,14 @@ export const ScanRequest: MessageFns<ScanRequest> = {
             message.reverse = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.conflictsOnly = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4555,6 +4643,11 @@ export const ScanRequest: MessageFns<ScanRequest> = {
         : new Uint8Array(0),
       limit: isSet(object.limit) ? globalThis.Number(object.limit) : 0,
       reverse: isSet(object.reverse) ? globalThis.Boolean(object.reverse) : false,
+      conflictsOnly: isSet(object.conflictsOnly)
+        ? globalThis.Boolean(object.conflictsOnly)
+        : isSet(object.conflicts_only)
+        ? globalThis.Boolean(object.conflicts_only)
+        : undefined,
     };
   },
 
@@ -4578,6 +4671,9 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     if (message.reverse !== false) {
       obj.reverse = message.reverse;
     }
+    if (message.conflictsOnly !== undefined) {
+      obj.conflictsOnly = message.conflictsOnly;
+    }
     return obj;
   },
 
@@ -4596,6 +4692,7 @@ export const ScanRequest: MessageFns<ScanRequest> = {
     message.resumeToken = object.resumeToken ?? new Uint8Array(0);
     message.limit = object.limit ?? 0;
     message.reverse = object.reverse ?? false;
+    message.conflictsOnly = object.conflictsOnly ?? undefined;
     return message;
   },
 };
@@ -4914,9 +5011,9 @@ export const ScanProgress: MessageFns<ScanProgress> = {
 /**
  * Reads and writes keys. Any node can serve any request, so a client needs only one address.
  *
- * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
- * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
- * client.
+ * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+ * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+ * details reach the client.
  */
 export type KeyValueServiceDefinition = typeof KeyValueServiceDefinition;
 export const KeyValueServiceDefinition = {
@@ -4975,8 +5072,8 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-     * order in which they complete. Use `index` to match results to keys.
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+     * as that read completes. Use `index` to match results to keys.
      */
     batchGet: {
       name: "BatchGet",
@@ -4988,7 +5085,7 @@ export const KeyValueServiceDefinition = {
     },
     /**
      * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+     * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
      */
     batchWrite: {
       name: "BatchWrite",
@@ -5012,9 +5109,9 @@ export const KeyValueServiceDefinition = {
       options: {},
     },
     /**
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-     * snapshot: each key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+     * a key that is written during the scan may or may not be included.
      */
     scan: {
       name: "Scan",
@@ -5054,8 +5151,8 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
    */
   update(request: UpdateRequest, context: CallContext & CallContextExt): Promise<DeepPartial<UpdateResponse>>;
   /**
-   * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-   * order in which they complete. Use `index` to match results to keys.
+   * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+   * as that read completes. Use `index` to match results to keys.
    */
   batchGet(
     request: BatchGetRequest,
@@ -5063,7 +5160,7 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
   ): ServerStreamingMethodResult<DeepPartial<BatchGetResponse>>;
   /**
    * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-   * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+   * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
    */
   batchWrite(
     request: BatchWriteRequest,
@@ -5079,9 +5176,9 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): ServerStreamingMethodResult<DeepPartial<PipelineResponse>>;
   /**
-   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-   * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-   * snapshot: each key that is written during the scan may or may not be included.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+   * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+   * a key that is written during the scan may or may not be included.
    */
   scan(
     request: ScanRequest,
@@ -5112,8 +5209,8 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
    */
   update(request: DeepPartial<UpdateRequest>, options?: CallOptions & CallOptionsExt): Promise<UpdateResponse>;
   /**
-   * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-   * order in which they complete. Use `index` to match results to keys.
+   * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+   * as that read completes. Use `index` to match results to keys.
    */
   batchGet(
     request: DeepPartial<BatchGetRequest>,
@@ -5121,7 +5218,7 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
   ): AsyncIterable<BatchGetResponse>;
   /**
    * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-   * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+   * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
    */
   batchWrite(
     request: DeepPartial<BatchWriteRequest>,
@@ -5137,9 +5234,9 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): AsyncIterable<PipelineResponse>;
   /**
-   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-   * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-   * snapshot: each key that is written during the scan may or may not be included.
+   * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+   * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+   * a key that is written during the scan may or may not be included.
    */
   scan(request: DeepPartial<ScanRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<ScanResponse>;
   /** Checks whether the write with a given request ID was applied. Use it when the response to a write was lost. */

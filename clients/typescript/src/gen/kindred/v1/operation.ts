@@ -18,7 +18,7 @@ export const protobufFileName = "kindred/v1/operation.proto";
 export interface StartRepairRequest {
   /** The bucket to repair. Default: all buckets. */
   bucket: string;
-  /** Whether to only count the differences without repairing them. */
+  /** Whether to count the differences without repairing them. */
   dryRun: boolean;
   /** The maximum number of bytes to send and receive per second. Default: 0, which uses the node's setting. */
   bytesPerSecondMax: number;
@@ -37,17 +37,18 @@ export interface StartDeleteRequest {
     | KeyRange
     | undefined;
   /**
-   * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-   * start or end. An empty group counts as no group. Default: false.
+   * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+   * or end. An empty group is treated as no group. Default: false.
    */
   wholeBucket: boolean;
-  /** Whether to only count the keys without deleting them. Default: false. */
+  /** Whether to count the keys without deleting them. Default: false. */
   dryRun: boolean;
   /** The maximum number of keys to delete per second. Default: 0, which uses the node's setting. */
   keysPerSecondMax: number;
   /**
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    */
   writtenBefore: Timestamp | undefined;
 }
@@ -80,11 +81,11 @@ export interface LongRunning {
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    */
   counters: { [key: string]: number };
   /** Why the operation failed. It is unset unless the operation failed. */
@@ -95,7 +96,7 @@ export interface LongRunning {
   nodeId: string;
   /** A one-sentence, human-readable description of what the operation is doing. */
   detail: string;
-  /** Whether the operation only counts keys and changes nothing. */
+  /** Whether the operation is a dry run, which counts keys without changing them. */
   dryRun: boolean;
   /** The bucket that the operation is limited to. It is empty if the operation covers all buckets. */
   bucket: string;
@@ -176,7 +177,7 @@ export interface LongRunning_CountersEntry {
 
 /** A request for one operation. */
 export interface GetOperationRequest {
-  /** The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). */
+  /** The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). */
   id: string;
 }
 
@@ -188,7 +189,7 @@ export interface GetOperationResponse {
 
 /** A request for the node's operations. */
 export interface ListOperationsRequest {
-  /** Whether to leave out operations that have ended. */
+  /** Whether to omit operations that have ended. */
   runningOnly: boolean;
 }
 
@@ -201,8 +202,8 @@ export interface ListOperationsResponse {
 /** A request to cancel an operation. */
 export interface CancelOperationRequest {
   /**
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-   * has already ended has no effect.
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+   * operation that has already ended has no effect.
    */
   id: string;
 }
@@ -215,7 +216,7 @@ export interface CancelOperationResponse {
 
 /** A request to watch an operation. */
 export interface WatchOperationRequest {
-  /** The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). */
+  /** The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). */
   id: string;
 }
 
@@ -1573,8 +1574,8 @@ export const WatchOperationResponse: MessageFns<WatchOperationResponse> = {
 };
 
 /**
- * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
- * until it stops.
+ * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+ * operations, which is lost when the node stops.
  */
 export type OperationServiceDefinition = typeof OperationServiceDefinition;
 export const OperationServiceDefinition = {
@@ -1583,8 +1584,9 @@ export const OperationServiceDefinition = {
   methods: {
     /**
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * (`OPERATION_RUNNING`).
      */
     startRepair: {
       name: "StartRepair",
@@ -1596,8 +1598,8 @@ export const OperationServiceDefinition = {
     },
     /**
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      */
     startDelete: {
       name: "StartDelete",
@@ -1616,7 +1618,7 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
-    /** Returns the operations that the node remembers, newest first. */
+    /** Returns the operations in the node's history, newest first. */
     listOperations: {
       name: "ListOperations",
       requestType: ListOperationsRequest as typeof ListOperationsRequest,
@@ -1635,8 +1637,9 @@ export const OperationServiceDefinition = {
       options: {},
     },
     /**
-     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-     * the operation.
+     * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+     * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+     * stream.
      */
     watchOperation: {
       name: "WatchOperation",
@@ -1652,8 +1655,9 @@ export const OperationServiceDefinition = {
 export interface OperationServiceImplementation<CallContextExt = {}> {
   /**
    * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-   * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-   * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+   * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+   * (`OPERATION_RUNNING`).
    */
   startRepair(
     request: StartRepairRequest,
@@ -1661,8 +1665,8 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<StartRepairResponse>>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-   * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+   * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: StartDeleteRequest,
@@ -1673,7 +1677,7 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: GetOperationRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetOperationResponse>>;
-  /** Returns the operations that the node remembers, newest first. */
+  /** Returns the operations in the node's history, newest first. */
   listOperations(
     request: ListOperationsRequest,
     context: CallContext & CallContextExt,
@@ -1684,8 +1688,9 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<CancelOperationResponse>>;
   /**
-   * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-   * the operation.
+   * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+   * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+   * stream.
    */
   watchOperation(
     request: WatchOperationRequest,
@@ -1696,8 +1701,9 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
 export interface OperationServiceClient<CallOptionsExt = {}> {
   /**
    * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-   * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-   * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+   * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+   * (`OPERATION_RUNNING`).
    */
   startRepair(
     request: DeepPartial<StartRepairRequest>,
@@ -1705,8 +1711,8 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
   ): Promise<StartRepairResponse>;
   /**
    * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-   * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-   * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+   * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+   * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
    */
   startDelete(
     request: DeepPartial<StartDeleteRequest>,
@@ -1717,7 +1723,7 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<GetOperationRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetOperationResponse>;
-  /** Returns the operations that the node remembers, newest first. */
+  /** Returns the operations in the node's history, newest first. */
   listOperations(
     request: DeepPartial<ListOperationsRequest>,
     options?: CallOptions & CallOptionsExt,
@@ -1728,8 +1734,9 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): Promise<CancelOperationResponse>;
   /**
-   * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-   * the operation.
+   * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+   * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+   * stream.
    */
   watchOperation(
     request: DeepPartial<WatchOperationRequest>,

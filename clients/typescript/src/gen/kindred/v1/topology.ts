@@ -17,7 +17,7 @@ export const protobufFileName = "kindred/v1/topology.proto";
 
 /**
  * The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
- * are stored. It never changes which nodes are the replicas of a key.
+ * are stored. The state never affects which nodes are a key's replicas.
  */
 export const NodeState = {
   /** NODE_STATE_UNSPECIFIED - Never sent. */
@@ -26,7 +26,7 @@ export const NodeState = {
   NODE_STATE_UP: 2,
   /** NODE_STATE_SUSPECT - The node has been silent for longer than usual. It is queried last, but still receives writes. */
   NODE_STATE_SUSPECT: 3,
-  /** NODE_STATE_FAILED - The node has been silent for so long that it is considered down. Its writes are stored as hints. */
+  /** NODE_STATE_FAILED - The node has been silent for so long that it is considered down. Writes intended for it are stored as hints. */
   NODE_STATE_FAILED: 4,
   UNRECOGNIZED: -1,
 } as const;
@@ -80,7 +80,7 @@ export function nodeStateToJSON(object: NodeState): string {
 
 /** One node in the cluster. */
 export interface Node {
-  /** The ID of the node from its configuration, which is unique in the cluster. */
+  /** The node's configured ID, which is unique in the cluster. */
   id: string;
   /** The gRPC address for clients, as `host:port`. */
   address: string;
@@ -94,14 +94,16 @@ export interface Node {
   /** The state of the node as the responding node sees it. */
   state: NodeState;
   /**
-   * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-   * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-   * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+   * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+   * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+   * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+   * that it doesn't monitor directly.
    */
   phi: number;
   /**
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    */
   tokens: string[];
   /** The fraction of all keys for which the node is a replica, from 0 to 1. The fractions of all nodes add up to N. */
@@ -116,8 +118,8 @@ export interface Node {
   /** The release that the node runs, such as `0.1.0`. It is empty if the release is not known yet. */
   version: string;
   /**
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    */
   upSince:
     | Timestamp
@@ -127,8 +129,8 @@ export interface Node {
   /** The gRPC address for other nodes, as `host:port`. Clients must not use it. */
   peerAddress: string;
   /**
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    */
   lastHeartbeatAgo:
     | Duration
@@ -141,14 +143,14 @@ export interface Node {
 
 /** The nodes of a cluster. */
 export interface Topology {
-  /** The name of the cluster from its configuration. */
+  /** The configured name of the cluster. */
   clusterId: string;
   /** The map version, which increases with every change to the cluster map. */
   epoch: number;
   /**
-   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-   * one byte, and the group.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+   * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
    */
   hash: string;
   /** All nodes, sorted by ID. */
@@ -157,7 +159,7 @@ export interface Topology {
 
 /** A request for the topology. */
 export interface GetTopologyRequest {
-  /** Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false. */
+  /** Whether to populate `Node.tokens`. A node with a weight of 1 has about 160 tokens. Default: false. */
   includeTokens: boolean;
 }
 
@@ -169,7 +171,7 @@ export interface GetTopologyResponse {
 
 /** A request to watch the topology. */
 export interface WatchTopologyRequest {
-  /** Whether to fill `Node.tokens`. Default: false. */
+  /** Whether to populate `Node.tokens`. Default: false. */
   includeTokens: boolean;
 }
 
@@ -211,8 +213,8 @@ export interface ReplicaPlace {
 /** A request for the placement table of one bucket. */
 export interface GetPlacementRequest {
   /**
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-   * `default`.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+   * bucket.
    */
   bucket: string;
 }
@@ -221,11 +223,14 @@ export interface GetPlacementRequest {
 export interface GetPlacementResponse {
   /** The map version that this table is based on. */
   topologyEpoch: number;
-  /** The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node. */
+  /**
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+   * node.
+   */
   hash: string;
   /**
-   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-   * partitions is 2 to this power.
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+   * 2^`partition_bits` partitions.
    */
   partitionBits: number;
   /** The replication factor (N), at least 1. */
@@ -241,7 +246,7 @@ export interface GetPlacementResponse {
 
 /** One node in a placement table. */
 export interface PlacementNode {
-  /** The ID of the node from its configuration. */
+  /** The node's configured ID. */
   id: string;
   /** The gRPC address for clients, as `host:port`. */
   address: string;
@@ -1626,8 +1631,9 @@ export const TopologyServiceDefinition = {
       options: {},
     },
     /**
-     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+     * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+     * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+     * ends with `UNAVAILABLE`.
      */
     watchTopology: {
       name: "WatchTopology",
@@ -1647,8 +1653,8 @@ export const TopologyServiceDefinition = {
       options: {},
     },
     /**
-     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-     * table once, and again whenever a read or write report has a different `topology_epoch`.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+     * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
      */
     getPlacement: {
       name: "GetPlacement",
@@ -1668,8 +1674,9 @@ export interface TopologyServiceImplementation<CallContextExt = {}> {
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetTopologyResponse>>;
   /**
-   * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-   * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+   * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+   * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+   * ends with `UNAVAILABLE`.
    */
   watchTopology(
     request: WatchTopologyRequest,
@@ -1678,8 +1685,8 @@ export interface TopologyServiceImplementation<CallContextExt = {}> {
   /** Returns the nodes that store a key. The key doesn't have to exist. */
   locate(request: LocateRequest, context: CallContext & CallContextExt): Promise<DeepPartial<LocateResponse>>;
   /**
-   * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-   * table once, and again whenever a read or write report has a different `topology_epoch`.
+   * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+   * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
    */
   getPlacement(
     request: GetPlacementRequest,
@@ -1694,8 +1701,9 @@ export interface TopologyServiceClient<CallOptionsExt = {}> {
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetTopologyResponse>;
   /**
-   * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-   * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+   * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+   * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+   * ends with `UNAVAILABLE`.
    */
   watchTopology(
     request: DeepPartial<WatchTopologyRequest>,
@@ -1704,8 +1712,8 @@ export interface TopologyServiceClient<CallOptionsExt = {}> {
   /** Returns the nodes that store a key. The key doesn't have to exist. */
   locate(request: DeepPartial<LocateRequest>, options?: CallOptions & CallOptionsExt): Promise<LocateResponse>;
   /**
-   * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-   * table once, and again whenever a read or write report has a different `topology_epoch`.
+   * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+   * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
    */
   getPlacement(
     request: DeepPartial<GetPlacementRequest>,

@@ -15,20 +15,21 @@ export const protobufFileName = "kindred/v1/types.proto";
 
 /**
  * How many of a key's N replicas must respond before the coordinator responds to the client. N is `Bucket.replication`.
- * A write is always sent to all N replicas, whatever its level.
+ * A write is always sent to all N replicas, regardless of its consistency level.
  *
  * A read and a write overlap in at least one replica if their replica counts add up to more than N, as they do when
- * both use `QUORUM`. A level that requires more than N replicas fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+ * both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
+ * (`INVALID_REQUEST`).
  *
- * Kindred currently treats a cluster as a single data center, so `LOCAL_ONE` is the same as `ONE`, and `LOCAL_QUORUM`
- * and `EACH_QUORUM` are the same as `QUORUM`.
+ * Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
+ * `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
  */
 export const ConsistencyLevel = {
   /** CONSISTENCY_LEVEL_UNSPECIFIED - Uses `Bucket.default_read` or `Bucket.default_write`. */
   CONSISTENCY_LEVEL_UNSPECIFIED: 0,
   /**
-   * CONSISTENCY_LEVEL_ANY - One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
-   * writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * CONSISTENCY_LEVEL_ANY - One replica, or one node that durably stores a hint for an unavailable replica. This level is valid only for
+   * writes. A read at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    */
   CONSISTENCY_LEVEL_ANY: 1,
   /** CONSISTENCY_LEVEL_ONE - One replica. */
@@ -51,9 +52,9 @@ export const ConsistencyLevel = {
   /** CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every data center. */
   CONSISTENCY_LEVEL_EACH_QUORUM: 9,
   /**
-   * CONSISTENCY_LEVEL_LINEARIZABLE - The operation takes effect at one instant between its request and its response. Every operation in a linearizable
-   * bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
-   * buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * CONSISTENCY_LEVEL_LINEARIZABLE - The operation takes effect at a single instant between its request and its response. Every operation in a
+   * linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
+   * as equivalent. In other buckets, a request at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    */
   CONSISTENCY_LEVEL_LINEARIZABLE: 10,
   UNRECOGNIZED: -1,
@@ -148,13 +149,13 @@ export function consistencyLevelToJSON(object: ConsistencyLevel): string {
   }
 }
 
-/** How durably a replica must store a write before its acknowledgment counts. */
+/** How durably a replica must store a write before its acknowledgment counts toward the consistency level. */
 export const Durability = {
   /** DURABILITY_UNSPECIFIED - Uses `Bucket.default_durability`. */
   DURABILITY_UNSPECIFIED: 0,
   /**
    * DURABILITY_BUFFERED - The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
-   * crash of the process, but not a crash of the machine.
+   * process crash but not a machine crash.
    */
   DURABILITY_BUFFERED: 1,
   /** DURABILITY_SYNC_ONE - At least one of the acknowledging replicas has flushed the write to disk with fsync. */
@@ -279,8 +280,8 @@ export const BlindWrite = {
   /** BLIND_WRITE_UNSPECIFIED - Uses `Bucket.default_blind_write`. */
   BLIND_WRITE_UNSPECIFIED: 0,
   /**
-   * BLIND_WRITE_OVERWRITE - Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
-   * puts leave one value, and two concurrent puts leave both.
+   * BLIND_WRITE_OVERWRITE - Replaces the versions on the coordinating replica, without reading from the other replicas first. After two
+   * sequential puts, the key has one value. After two concurrent puts, it has both values as siblings.
    */
   BLIND_WRITE_OVERWRITE: 1,
   /** BLIND_WRITE_ADD_SIBLING - Keeps all existing versions and adds the new one as a sibling. */
@@ -344,12 +345,12 @@ export function blindWriteToJSON(object: BlindWrite): string {
 export const Handoff = {
   /** HANDOFF_UNSPECIFIED - Uses `Bucket.default_handoff`. */
   HANDOFF_UNSPECIFIED: 0,
-  /** HANDOFF_STRICT - Only replicas count. Reads at `QUORUM` rely on this to see the write. */
+  /** HANDOFF_STRICT - Only replicas count. This guarantees that a `QUORUM` read sees an earlier `QUORUM` write. */
   HANDOFF_STRICT: 1,
   /**
-   * HANDOFF_SLOPPY - A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
-   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
-   * are replayed.
+   * HANDOFF_SLOPPY - A fallback node counts in place of an unavailable replica once it has durably stored a hint. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss those writes until
+   * the hints are replayed.
    */
   HANDOFF_SLOPPY: 2,
   UNRECOGNIZED: -1,
@@ -397,10 +398,10 @@ export function handoffToJSON(object: Handoff): string {
 }
 
 /**
- * The specific cause of a failure. The gRPC status code gives only the class of the failure.
+ * The specific cause of a failure. The gRPC status code indicates only the general category.
  *
- * If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. A failure that
- * would otherwise have the outcome `NOT_APPLIED` then has the outcome `UNKNOWN` and the code `ABORTED`.
+ * If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. In that case, a
+ * failure that would normally have the outcome `NOT_APPLIED` has the outcome `UNKNOWN` and the code `ABORTED`.
  */
 export const ErrorReason = {
   /** ERROR_REASON_UNSPECIFIED - The reason is unknown or was added in a later server release. Use the gRPC status code instead. */
@@ -421,21 +422,22 @@ export const ErrorReason = {
    */
   ERROR_REASON_REPLICA_FAILURE: 3,
   /**
-   * ERROR_REASON_CONTEXT_NOT_REACHED - None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
-   * responded to an update that must read the current state first. Code: `UNAVAILABLE`.
+   * ERROR_REASON_CONTEXT_NOT_REACHED - None of the responding replicas has the state that `ReadOptions.min_context` requires. This reason is also used if
+   * an update must read the current state first and too few replicas respond. Code: `UNAVAILABLE`.
    */
   ERROR_REASON_CONTEXT_NOT_REACHED: 4,
   /** ERROR_REASON_CONTEXT_INVALID - A context is corrupt, is too long, or belongs to another key or cluster. Code: `INVALID_ARGUMENT`. */
   ERROR_REASON_CONTEXT_INVALID: 5,
   /**
-   * ERROR_REASON_CONFLICT - The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
-   * version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
+   * ERROR_REASON_CONFLICT - The key has siblings, but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`). This reason is
+   * also used if the context of a touch doesn't cover the stored version. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    */
   ERROR_REASON_CONFLICT: 6,
   /**
    * ERROR_REASON_TOO_MANY_SIBLINGS - The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
-   * siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
-   * `FAILED_PRECONDITION`.
+   * siblings, and write the result with `ErrorDetail.context`. The sibling limit doesn't apply to a write that resolves
+   * the conflict. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_TOO_MANY_SIBLINGS: 7,
   /**
@@ -446,16 +448,16 @@ export const ErrorReason = {
   /** ERROR_REASON_REQUEST_ID_REUSED - `WriteOptions.request_id` was already used for a different write. Code: `INVALID_ARGUMENT`. */
   ERROR_REASON_REQUEST_ID_REUSED: 9,
   /**
-   * ERROR_REASON_TOO_LARGE - The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
-   * `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
-   * more members and fields than the configuration allows.
+   * ERROR_REASON_TOO_LARGE - The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. However, the code is
+   * `RESOURCE_EXHAUSTED` if the stored record, including all its siblings, would exceed 8 MiB. That code is also used
+   * if a CRDT would exceed the configured limit on members and fields.
    */
   ERROR_REASON_TOO_LARGE: 10,
   /** ERROR_REASON_NODE_OVERLOADED - The node can't accept more work. Wait for `ErrorDetail.retry_after` before you retry. Code: `RESOURCE_EXHAUSTED`. */
   ERROR_REASON_NODE_OVERLOADED: 13,
   /**
-   * ERROR_REASON_DISK_FULL - The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
-   * otherwise.
+   * ERROR_REASON_DISK_FULL - The node is rejecting writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and
+   * `ABORTED` otherwise.
    */
   ERROR_REASON_DISK_FULL: 14,
   /**
@@ -472,7 +474,7 @@ export const ErrorReason = {
   ERROR_REASON_INVALID_REQUEST: 21,
   /** ERROR_REASON_BUCKET_UNKNOWN - The bucket doesn't exist. Code: `NOT_FOUND`. */
   ERROR_REASON_BUCKET_UNKNOWN: 22,
-  /** ERROR_REASON_NODE_DRAINING - The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`. */
+  /** ERROR_REASON_NODE_DRAINING - The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`. */
   ERROR_REASON_NODE_DRAINING: 23,
   /**
    * ERROR_REASON_STORAGE_FAILED - A disk operation failed, or the stored record is corrupt. Code: `UNAVAILABLE` if nothing was written, and `ABORTED`
@@ -490,29 +492,29 @@ export const ErrorReason = {
    */
   ERROR_REASON_OPERATION_UNKNOWN: 26,
   /**
-   * ERROR_REASON_OPERATION_RUNNING - The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
-   * cancel it. Code: `FAILED_PRECONDITION`.
+   * ERROR_REASON_OPERATION_RUNNING - The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
+   * finish, or cancel it. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_OPERATION_RUNNING: 27,
   /**
-   * ERROR_REASON_NOT_READY - Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
-   * lists them. Code: `FAILED_PRECONDITION`.
+   * ERROR_REASON_NOT_READY - Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
+   * message lists those members. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_NOT_READY: 28,
   /**
-   * ERROR_REASON_RESUME_INVALID - A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+   * ERROR_REASON_RESUME_INVALID - A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
    * `INVALID_ARGUMENT`.
    */
   ERROR_REASON_RESUME_INVALID: 29,
   /**
-   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
-   * tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
+   * ERROR_REASON_REQUEST_FORGOTTEN - A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
+   * and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
    */
   ERROR_REASON_REQUEST_FORGOTTEN: 30,
   /**
    * ERROR_REASON_WRITER_EXPIRED - The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
-   * than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
-   * `ABORTED` for a retry, because an earlier attempt may have been counted.
+   * than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
+   * was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
    */
   ERROR_REASON_WRITER_EXPIRED: 31,
   UNRECOGNIZED: -1,
@@ -752,40 +754,42 @@ export function writeOutcomeToJSON(object: WriteOutcome): string {
   }
 }
 
-/** The address of one record: a key in a bucket, or a key in a key group in a bucket. */
+/** The address of one record. It consists of a bucket, an optional key group, and a key. */
 export interface Key {
   /**
-   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
    */
   bucket: string;
   /** The key within the bucket: 1 to 1,024 arbitrary bytes, compared byte by byte. It must be empty if `group` is set. */
   key: Uint8Array;
   /**
-   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
    * unset or empty, the key has no group.
    *
    * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-   * supports groups. After that write, you can't downgrade to an earlier release.
+   * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
    */
   group?:
     | Uint8Array
     | undefined;
   /**
-   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-   * bytes together with `group`. The same `group_key` in another group is a different record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+   * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+   * different record.
    */
   groupKey?: Uint8Array | undefined;
 }
 
-/** A set of keys in one bucket. A key is in the range if it satisfies every bound that is set. */
+/** A set of keys in one bucket. A key is in the range if it satisfies all the bounds that you set. */
 export interface KeyRange {
-  /** The name of the bucket. Default: the bucket `default`. */
+  /** The name of the bucket. Default: the `default` bucket. */
   bucket: string;
   /**
    * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+   * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+   * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+   * contains only ungrouped keys.
    */
   group?:
     | Uint8Array
@@ -801,18 +805,18 @@ export interface KeyRange {
 /** The data that a client stores under a key. */
 export interface Value {
   /**
-   * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
-   * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+   * The content: arbitrary bytes, which may be empty. The maximum size is `Bucket.max_value_bytes`, which is 1 MiB
+   * unless the bucket sets a lower limit. A write with a larger value fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
    */
   data: Uint8Array;
   /**
    * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+   * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
    */
   contentType: string;
   /**
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    */
   metadata: { [key: string]: string };
 }
@@ -824,14 +828,11 @@ export interface Value_MetadataEntry {
 
 /** The unique identifier of one write, assigned by the coordinating replica. A dot is never reused. */
 export interface Dot {
-  /**
-   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
-   * ID.
-   */
+  /** The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID. */
   replica: number;
   /**
-   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-   * writes to this key.
+   * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+   * earlier writes to this key.
    */
   epoch: number;
   /** The sequence number of the write for this key, replica and epoch. It starts at 1 and has no gaps. */
@@ -839,15 +840,16 @@ export interface Dot {
 }
 
 /**
- * A summary of the writes that have been seen, as a set of dots without gaps.
+ * A summary of the writes that have been seen, represented as a set of dots without gaps.
  *
- * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
- * version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
+ * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. Version X replaces version
+ * Y if the clock of X covers the dot of Y. Two versions are concurrent if neither version's clock covers the other's
+ * dot.
  */
 export interface VectorClock {
   /**
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    */
   entries: Dot[];
 }
@@ -867,8 +869,8 @@ export interface Version {
     { $case: "deleted"; value: Deletion }
     | //
     /**
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      */
     { $case: "merged"; value: MergedValue }
     | undefined;
@@ -877,23 +879,24 @@ export interface Version {
     | Dot
     | undefined;
   /**
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    */
   clock:
     | VectorClock
     | undefined;
   /**
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    */
   writtenAt:
     | Timestamp
     | undefined;
   /**
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    */
   expireTime: Timestamp | undefined;
 }
@@ -903,8 +906,8 @@ export interface Deletion {
 }
 
 /**
- * The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
- * are set if changes of different types were made to the same path.
+ * The value of a CRDT. Each CRDT type uses the same field name as in `Change`. Usually only one field is set. Several
+ * fields are set if changes of different types were made to the same path.
  */
 export interface MergedValue {
   /** The nested fields of a map, by name. */
@@ -955,7 +958,7 @@ export interface Members {
 /** Options for a read. All fields are optional, and unset fields use the bucket's defaults. */
 export interface ReadOptions {
   /**
-   * How many replicas must respond. Reporting a key as absent takes as many responses as returning a value. Default:
+   * How many replicas must respond. The same number of responses is required whether the key exists or not. Default:
    * `Bucket.default_read`.
    */
   strength:
@@ -964,26 +967,27 @@ export interface ReadOptions {
     { $case: "consistency"; value: ConsistencyLevel }
     | //
     /**
-     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      */
     { $case: "replicas"; value: number }
     | undefined;
   /**
-   * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
-   * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
-   * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
-   * never returns an older state. Default: empty, which sets no requirement.
+   * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+   * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
+   * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
+   * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
+   * requirement.
    */
   minContext: Uint8Array;
   /** What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`. */
   onConflict: ConflictMode;
-  /** Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false. */
+  /** Whether to omit `Value.data` and return only the versions, the context and the report. Default: false. */
   omitData: boolean;
   /**
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    */
   fallback: ConsistencyLevel[];
 }
@@ -1000,8 +1004,8 @@ export interface WriteOptions {
     { $case: "consistency"; value: ConsistencyLevel }
     | //
     /**
-     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      */
     { $case: "replicas"; value: number }
     | undefined;
@@ -1011,16 +1015,17 @@ export interface WriteOptions {
   durability: Durability;
   /**
    * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-   * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
-   * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
-   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
+   * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+   * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+   * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+   * applied twice.
    */
   requestId: Uint8Array;
   /**
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-   * (`REQUEST_FORGOTTEN`). Default: false.
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
    */
   retry?: boolean | undefined;
 }
@@ -1028,8 +1033,8 @@ export interface WriteOptions {
 /** Details of how a read was served. */
 export interface ReadReport {
   /**
-   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-   * is unspecified if the request gave an explicit number of replicas.
+   * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+   * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
    */
   achieved: ConsistencyLevel;
   /** The number of replicas that were queried. */
@@ -1046,11 +1051,11 @@ export interface ReadReport {
   topologyEpoch: number;
 }
 
-/** How far a write had been replicated when the server responded. Replication to all N replicas continues afterward. */
+/** The replication status of a write at the time of the response. Replication to all N replicas continues afterward. */
 export interface WriteReport {
   /**
    * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-   * gave an explicit number of replicas.
+   * asked for an explicit number of replicas.
    */
   achieved: ConsistencyLevel;
   /** The number of replicas that had acknowledged the write. */
@@ -1069,13 +1074,13 @@ export interface WriteReport {
   replayed: boolean;
   /** The ID of the node that coordinated the write. */
   coordinator: string;
-  /** The map version that determined which replicas were written. */
+  /** The map version that determined which replicas received the write. */
   topologyEpoch: number;
 }
 
 /**
- * Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
- * `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
+ * Structured information about a failure. A failed call carries this message in `google.rpc.Status.details`, inside the
+ * `grpc-status-details-bin` trailer. A failed item in a batch or a pipeline carries it in `ItemStatus.detail`.
  */
 export interface ErrorDetail {
   /** The cause of the failure. */
@@ -1083,13 +1088,13 @@ export interface ErrorDetail {
   /** Whether the write was applied. It is unspecified for reads. */
   writeOutcome: WriteOutcome;
   /**
-   * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
-   * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+   * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
+   * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
    */
   safeToRetry: boolean;
   /**
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    */
   retryAfter:
     | Duration
@@ -1105,14 +1110,15 @@ export interface ErrorDetail {
   /** The map version that the coordinator used, or 0 if not applicable. */
   topologyEpoch: number;
   /**
-   * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
-   * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
+   * The context of the stored versions. Pass it to `Put` to resolve the conflict without reading the key again. It is
+   * set if the reason is `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` or `TYPE_MISMATCH`, and is empty otherwise.
    */
   context: Uint8Array;
   /**
-   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-   * `write:carts`. Otherwise it is empty.
+   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+   * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+   * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+   * empty.
    */
   field: string;
 }
@@ -1122,15 +1128,15 @@ export interface ReplicaFailure {
   /** The ID of the node. */
   nodeId: string;
   /**
-   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+   * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
    */
   reason: ErrorReason;
 }
 
 /**
- * The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
- * `google.protobuf.Any`, so it is easy to read in every language.
+ * The status of one item in a batch or a pipeline. It contains the same information as `google.rpc.Status`, but doesn't
+ * use `google.protobuf.Any`, so it is easy to decode in any language.
  */
 export interface ItemStatus {
   /** The `google.rpc.Code` that the equivalent unary call would return. 0 means `OK`. */

@@ -25,56 +25,57 @@ export interface WatchRequest {
     | //
     /**
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      */
     { $case: "range"; value: KeyRange }
     | undefined;
   /**
-   * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-   * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-   * time.
+   * The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+   * from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+   * the watch at the current time.
    */
   resumeToken: Uint8Array;
   /**
-   * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-   * initial state is sent only if the watch can't continue from the token. Default: false.
+   * Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+   * the initial state is sent only if the watch can't resume from that token. Default: false.
    */
   includeCurrent: boolean;
-  /** Whether to leave out `Value.data`. Default: false. */
+  /** Whether to omit `Value.data`. Default: false. */
   omitData: boolean;
 }
 
 /** A group of changes, or a heartbeat. */
 export interface WatchResponse {
   /**
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    */
   changes: KeyChange[];
   /**
-   * Whether changes before this message may have been missed. With `include_current`, the server then resends all
-   * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-   * wait for `synced` and then read the watched keys yourself.
+   * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+   * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+   * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
    */
   gap: boolean;
   /**
-   * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-   * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-   * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+   * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+   * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+   * reads or is delivered by the watch.
    */
   synced: boolean;
   /**
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    */
   completeUntil:
     | Timestamp
     | undefined;
   /**
-   * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-   * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-   * with a gap.
+   * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+   * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+   * too old, the resumed watch starts with a gap.
    */
   resumeToken: Uint8Array;
 }
@@ -94,7 +95,7 @@ export interface KeyChange {
     | GetResponse
     | undefined;
   /**
-   * Whether this state was sent because the watch switched to another replica. You may already have received this state
+   * Whether this state was sent because the watch switched to another replica. You may have already received this state
    * or a newer one.
    */
   replayed: boolean;
@@ -514,9 +515,9 @@ export const WatchServiceDefinition = {
   fullName: "kindred.v1.WatchService",
   methods: {
     /**
-     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-     * Resume it through another node with the last resume token.
+     * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+     * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+     * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
      */
     watch: {
       name: "Watch",
@@ -531,9 +532,9 @@ export const WatchServiceDefinition = {
 
 export interface WatchServiceImplementation<CallContextExt = {}> {
   /**
-   * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-   * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-   * Resume it through another node with the last resume token.
+   * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+   * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+   * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
    */
   watch(
     request: WatchRequest,
@@ -543,9 +544,9 @@ export interface WatchServiceImplementation<CallContextExt = {}> {
 
 export interface WatchServiceClient<CallOptionsExt = {}> {
   /**
-   * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-   * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-   * Resume it through another node with the last resume token.
+   * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+   * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+   * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
    */
   watch(request: DeepPartial<WatchRequest>, options?: CallOptions & CallOptionsExt): AsyncIterable<WatchResponse>;
 }
