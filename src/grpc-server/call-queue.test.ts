@@ -65,6 +65,8 @@ function call(
     shown: { authorization: undefined },
     cancelled: false,
     stream: { writableEnded: false, close: () => {} },
+    traceparent: undefined,
+    tracestate: undefined,
     headerBytes: () => 0,
     isRetry: () => false,
     deadlineEpochMs: () => deadlineEpochMs,

@@ -16,6 +16,9 @@ export interface IncomingCall {
   /** Identifies the connection for fair queuing. */
   readonly connection: object;
   readonly shown: PresentedCredentials;
+  /** The W3C trace context headers, exactly as the caller sent them. They are read only if tracing is on. */
+  readonly traceparent: string | undefined;
+  readonly tracestate: string | undefined;
   /** Returns the size of the request headers, excluding protocol headers. */
   headerBytes(): number;
   /** Returns true if the client's gRPC library marked this call as an automatic retry. */

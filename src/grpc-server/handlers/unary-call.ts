@@ -51,6 +51,8 @@ interface UnaryPlan {
   readonly headerBytes: number;
   readonly isRetry: boolean;
   readonly shown: PresentedCredentials;
+  readonly traceparent: string | undefined;
+  readonly tracestate: string | undefined;
 }
 
 /** Returns undefined if the request is not a plain call. */
@@ -65,6 +67,8 @@ function unaryPlan(
   let headerBytes = 0;
   let isRetry = false;
   let authorization: string | undefined;
+  let traceparent: string | undefined;
+  let tracestate: string | undefined;
   for (const { kind, name, value } of fields) {
     if (kind === 'pseudo') continue;
     if (!ownHeaders.has(name)) headerBytes += name.length + value.length;
@@ -89,11 +93,23 @@ function unaryPlan(
       case 'authorization':
         authorization ??= value;
         break;
+      case 'traceparent':
+        traceparent = joined(traceparent, value);
+        break;
+      case 'tracestate':
+        tracestate = joined(tracestate, value);
+        break;
       default:
     }
   }
+  if (!isGrpc) return undefined;
   const shown = { authorization };
-  return isGrpc ? { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown } : undefined;
+  return { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown, traceparent, tracestate };
+}
+
+/** Joins repeated headers with commas, as HTTP does. */
+function joined(earlier: string | undefined, value: string): string {
+  return earlier === undefined ? value : `${earlier},${value}`;
 }
 
 const responseHeading = new RepeatedFields(responseFields);
@@ -141,6 +157,14 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
 
   get shown(): PresentedCredentials {
     return this.#plan.shown;
+  }
+
+  get traceparent(): string | undefined {
+    return this.#plan.traceparent;
+  }
+
+  get tracestate(): string | undefined {
+    return this.#plan.tracestate;
   }
 
   get stream(): CallStream {

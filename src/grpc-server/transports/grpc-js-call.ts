@@ -27,6 +27,20 @@ export class GrpcJsCall implements IncomingCall {
     return this.#shown;
   }
 
+  get traceparent(): string | undefined {
+    return this.#header('traceparent');
+  }
+
+  get tracestate(): string | undefined {
+    return this.#header('tracestate');
+  }
+
+  /** Joins repeated headers with commas, as HTTP does. */
+  #header(name: string): string | undefined {
+    const values = this.#call.metadata.get(name);
+    return values.length === 0 ? undefined : values.join(',');
+  }
+
   headerBytes(): number {
     return metadataBytes(this.#call.metadata);
   }

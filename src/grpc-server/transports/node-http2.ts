@@ -206,6 +206,14 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
     return this.#shown;
   }
 
+  get traceparent(): string | undefined {
+    return this.#headers['traceparent'] as string | undefined;
+  }
+
+  get tracestate(): string | undefined {
+    return this.#headers['tracestate'] as string | undefined;
+  }
+
   get cancelled(): boolean {
     return this.isOver || this.stream.destroyed;
   }
