@@ -35,7 +35,7 @@ test('the printed commands work against a secure cluster, and a new node joins i
     return (await run('sh', ['-ec', text], { env })).stdout;
   };
   const [exported, putAndGet, grpcurl, status] = lines as [string, string, string, string];
-  expect(lines).toHaveLength(4);
+  expect(lines).toHaveLength(5);
   expect(await shell(exported, putAndGet)).toMatch(/hello$/);
   expect(await shell(exported, status)).toMatch(/2 of 2 nodes up(.|\n)*certificate(.|\n)*36[45]d/);
   expect(grpcurl).toMatch(/^grpcurl -cacert '.*ca\.crt' -cert .* -key .* -d /);

@@ -67,6 +67,11 @@ export class DevCertificates {
     return `-cacert ${shellWord(this.#authority)} -cert ${shellWord(certificate)} -key ${shellWord(key)}`;
   }
 
+  get curlFlags(): string {
+    const { certificate, key } = pairPaths(this.#folder, clientName);
+    return `--cacert ${shellWord(this.#authority)} --cert ${shellWord(certificate)} --key ${shellWord(key)}`;
+  }
+
   get #authority(): string {
     return pairPaths(this.#folder, authorityName).certificate;
   }

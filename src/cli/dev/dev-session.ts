@@ -280,6 +280,8 @@ class DevSession {
     const first = `${HOST}:${ports[0]?.client}`;
     const { certificates } = this;
     const elsewhere = certificates !== undefined || ports[0]?.client === 7400 ? '' : ` -e ${first}`;
+    const http = `${HOST}:${ports[0]?.http}`;
+    const curlTarget = certificates === undefined ? http : `${certificates.curlFlags} https://${http}`;
     const table = plainTable(
       ['node', 'clients (gRPC)', 'peers', 'HTTP', 'data'],
       ports.map(({ id, client, peer, http }) => [
@@ -307,6 +309,9 @@ class DevSession {
         `  npx kindred put greeting hello${elsewhere} && npx kindred get greeting${elsewhere}`,
         `  grpcurl ${certificates?.grpcurlFlags ?? '-plaintext'} -d '${request}' ${first} kindred.v1.KeyValueService/Put`,
         `  npx kindred status${elsewhere}`,
+        ...(this.config.http.api
+          ? [`  curl -X PUT -d hello ${curlTarget}/v1/buckets/default/keys/greeting`]
+          : []),
         ...(this.takesCommands ? ['', `Here: ${COMMAND_HELP}`, `      ${CLIENT_HELP}`] : []),
         '',
       ].join('\n'),

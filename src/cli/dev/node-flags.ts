@@ -42,6 +42,12 @@ export function serverFlagsOf(
     logLevel: flags.logLevel,
     logFormat: 'json',
     nodesOnHost: String(flags.nodes),
-    set: [`timeouts.drain_ms=${DRAIN_MS}`, ...(certificates?.settingsOf(node.id) ?? []), ...flags.set],
+    set: [
+      `timeouts.drain_ms=${DRAIN_MS}`,
+      // The console requires the API, so turning the API off turns off both.
+      ...(flags.set.includes('http.api=false') ? [] : ['http.api=true', 'http.console=true']),
+      ...(certificates?.settingsOf(node.id) ?? []),
+      ...flags.set,
+    ],
   };
 }
