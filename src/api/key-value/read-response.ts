@@ -70,6 +70,12 @@ export function readStateOf(record: VersionedRecord | undefined, nowMicros: numb
 
 const absent: ReadState = { kind: 'absent' };
 
+/** Returns true if a read that returns all versions would return more than one. */
+export function hasSiblings(record: VersionedRecord | undefined, nowMicros: number): boolean {
+  if (record === undefined || (record.versions.length < 2 && record.state === undefined)) return false;
+  return readStateOf(record, nowMicros).kind === 'conflict';
+}
+
 /** Returns the most recently written live version. The dot breaks ties so that every node picks the same version. */
 export function latestOf(versions: readonly Version[], nowMicros: number): Version | undefined {
   let latest: Version | undefined;

@@ -12,7 +12,7 @@ import { ReadOptions } from '../../gen/kindred/v1/types.ts';
 import type { FoundKey } from '../../scan/partition-scan.ts';
 import { conflictModeOf, get } from '../key-value/get.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
-import { getResponseOf } from '../key-value/read-response.ts';
+import { getResponseOf, hasSiblings } from '../key-value/read-response.ts';
 
 /** The timeout for reading a key whose replicas differ. */
 const readMs = 10_000;
@@ -41,6 +41,18 @@ export class ScanResponses {
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       return this.#get(recordKey);
+    }
+  }
+
+  /** Returns whether the key has siblings. Like `of`, it returns a promise only if the record can't be decoded. */
+  isConflict(found: FoundKey<GetResponse>): boolean | Promise<boolean> {
+    if (this.#bucket.conflictPolicy === 'linearizable') return false;
+    if (found.kind === 'read') return found.read.state === GetResponse_State.STATE_CONFLICT;
+    try {
+      return hasSiblings(decodeRecord(found.record as Uint8Array, crc32), this.#node.env.clock.wallMicros());
+    } catch (error) {
+      if (!(error instanceof MalformedError)) throw error;
+      return this.#get(found.recordKey).then(({ state }) => state === GetResponse_State.STATE_CONFLICT);
     }
   }
 

@@ -49,6 +49,8 @@ export interface ScanStreamOptions<Read, Row, Response> {
   readonly target: Uint8Array;
   /** The maximum number of rows. Unlimited by default. */
   readonly limit?: number | undefined;
+  /** True if `rowOf` skips most keys, so `limit` says nothing about how many keys to read. */
+  readonly isFiltered?: boolean;
   /** See `ScannedContent`. */
   readonly records: boolean;
   readonly withDeleted: boolean;
@@ -60,13 +62,15 @@ export interface ScanStreamOptions<Read, Row, Response> {
 }
 
 /** Lets callbacks return synchronously, because a promise per key would dominate the cost of a large scan. */
-type MaybePromise<Value> = Value | Promise<Value>;
+export type MaybePromise<Value> = Value | Promise<Value>;
 
 /** A message is sent when it reaches this size. A smaller, nonempty message is sent after `rowsWaitMs`. */
 const messageBytes = 64 * 1024;
 const rowsWaitMs = 50;
 /** The interval between progress messages when there are no rows. */
 const progressMs = 1_000;
+/** A filtered scan may never find a row, so progress is all that its client sees. */
+const filteredProgressMs = 250;
 /** The approximate size of a row, excluding its key and value. */
 const rowBytes = 200;
 
@@ -137,7 +141,8 @@ class FoundStream<Read, Row, Response> {
         : resumeTokens.decode(resumeToken, this.#scope, 'resume_token');
     this.#position = position;
     this.#total = { rows, bytes };
-    this.#sentMs = env.clock.monotonicMs();
+    // A filtered scan reports its first batch at once, so that even a call with a short deadline gets a resume token.
+    this.#sentMs = options.isFiltered === true ? Number.NEGATIVE_INFINITY : env.clock.monotonicMs();
   }
 
   /** Returns false if the client disconnected early. Rejects with OperationError or any error from `read`. */
@@ -154,7 +159,7 @@ class FoundStream<Read, Row, Response> {
       withDeleted,
       groups,
       read,
-      limit,
+      limit: this.#options.isFiltered === true ? undefined : limit,
     });
     for await (const { partition, found, next } of keys) {
       for (const key of found) {
@@ -172,12 +177,16 @@ class FoundStream<Read, Row, Response> {
       const position = next ?? { partition: partitionId(partitions - 1), after: endOfRange(range) };
       this.#position = position;
       if (next === undefined) break;
-      const waitedMs = this.#env.clock.monotonicMs() - this.#sentMs;
-      if (waitedMs >= (this.#rows.length > 0 ? rowsWaitMs : progressMs)) await this.#send(false);
+      if (this.#isDue) await this.#send(false);
       if (this.#call.cancelled) return false;
     }
     await this.#send(true);
     return !this.#call.cancelled;
+  }
+
+  get #isDue(): boolean {
+    const emptyMs = this.#options.isFiltered === true ? filteredProgressMs : progressMs;
+    return this.#env.clock.monotonicMs() - this.#sentMs >= (this.#rows.length > 0 ? rowsWaitMs : emptyMs);
   }
 
   get #isFull(): boolean {

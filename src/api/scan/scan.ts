@@ -21,7 +21,13 @@ import { choiceOf, strengthOf } from '../key-value/request-options.ts';
 import { checkReadOptions } from '../linearizable/linearizable-options.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
-import { type FoundRow, type ScanningNode, type ScanStreamOptions, serveScan } from './scan-stream.ts';
+import {
+  type FoundRow,
+  type MaybePromise,
+  type ScanningNode,
+  type ScanStreamOptions,
+  serveScan,
+} from './scan-stream.ts';
 
 /** A caller that may read the keys under a prefix may also list them. */
 export const scanPermission: Permission<ScanRequest> = {
@@ -52,7 +58,7 @@ function scanOf(
   request: ScanRequest,
   node: OperationDependencies,
 ): ScanStreamOptions<GetResponse, ScanRow, ScanResponse> {
-  const { options, resumeToken, limit } = request;
+  const { options, resumeToken, limit, conflictsOnly = false } = request;
   const content = choiceOf(contents, request.content, 'content', 'content mode') ?? 'keys';
   const keys = namedRange(request.range, node.buckets, node.limits);
   const named = content === 'groups' ? groupsOnly(request, keys) : directed(keys, request.reverse);
@@ -64,42 +70,64 @@ function scanOf(
     range: { ...request.range, bucket: bucket.name },
     content: request.content || Content.CONTENT_KEYS,
     reverse: request.reverse,
+    // An explicit `false` must not change the encoding, because it describes the same scan.
+    conflictsOnly: conflictsOnly || undefined,
   });
   const omitData = content !== 'versions' || options?.omitData === true;
-  const responses = new ScanResponses(bucket, ReadOptions.create({ ...options, omitData }), node);
+  const readOptions = ReadOptions.create({ ...options, omitData });
+  if (conflictsOnly) readOptions.onConflict = ConflictMode.CONFLICT_MODE_RETURN_ALL;
+  const responses = new ScanResponses(bucket, readOptions, node);
+  const rowOf = (found: FoundKey<GetResponse>): ScannedRow => rowFor(found, content, responses);
   return {
     named,
     strength: isLinearizable ? linearizable : strengthOf(options?.strength, bucket, 'read'),
     resumeToken,
     target: ScanRequest.encode(target).finish(),
     limit: limit === 0 ? undefined : limit,
-    records: content === 'versions',
+    isFiltered: conflictsOnly,
+    records: content === 'versions' || (conflictsOnly && !isLinearizable),
     withDeleted: false,
     groups: content === 'groups',
     read: (recordKey) => responses.read(recordKey),
-    rowOf: (found) => {
-      const key = splitRecordKey(found.recordKey);
-      if (content === 'groups')
-        return {
-          row: { key: { ...key, groupKey: noBytes }, result: undefined },
-          bytes: key.group?.length ?? 0,
-        };
-      const bytes = key.key.length + (key.groupKey?.length ?? 0);
-      if (content === 'versions') {
-        const result = responses.of(found);
-        // Await only results that are promises, because a promise per row would be too expensive.
-        return result instanceof Promise
-          ? result.then((read) => rowWithVersions(key, bytes, found, read))
-          : rowWithVersions(key, bytes, found, result);
-      }
-      return { row: content === 'count' ? undefined : { key, result: undefined }, bytes };
-    },
+    rowOf: conflictsOnly ? (found) => rowIf(responses.isConflict(found), found, rowOf) : rowOf,
     messageOf: (message) => message,
   };
 }
 
-function groupsOnly({ range, reverse }: ScanRequest, { bucket }: NamedRange): NamedRange {
+type ScannedRow = MaybePromise<FoundRow<ScanRow> | undefined>;
+
+function rowIf(
+  isWanted: MaybePromise<boolean>,
+  found: FoundKey<GetResponse>,
+  rowOf: (found: FoundKey<GetResponse>) => ScannedRow,
+): ScannedRow {
+  if (isWanted instanceof Promise) return isWanted.then((wanted) => rowIf(wanted, found, rowOf));
+  return isWanted ? rowOf(found) : undefined;
+}
+
+function rowFor(
+  found: FoundKey<GetResponse>,
+  content: keyof typeof contents,
+  responses: ScanResponses,
+): ScannedRow {
+  const key = splitRecordKey(found.recordKey);
+  if (content === 'groups')
+    return { row: { key: { ...key, groupKey: noBytes }, result: undefined }, bytes: key.group?.length ?? 0 };
+  const bytes = key.key.length + (key.groupKey?.length ?? 0);
+  if (content === 'versions') {
+    const result = responses.of(found);
+    // Await only results that are promises, because a promise per row would be too expensive.
+    return result instanceof Promise
+      ? result.then((read) => rowWithVersions(key, bytes, found, read))
+      : rowWithVersions(key, bytes, found, result);
+  }
+  return { row: content === 'count' ? undefined : { key, result: undefined }, bytes };
+}
+
+function groupsOnly({ range, reverse, conflictsOnly }: ScanRequest, { bucket }: NamedRange): NamedRange {
   const { group, prefix, start, end } = range ?? {};
+  if (conflictsOnly === true)
+    throw invalid('conflicts_only', 'must be false when listing groups, because only keys have siblings');
   if (reverse)
     throw invalid(
       'reverse',
