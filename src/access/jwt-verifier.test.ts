@@ -182,7 +182,9 @@ test('keeps the previous keys while a reload fails', async () => {
   const token = await world.sign(pairs[2] as Pair);
   expect(await world.check(token)).toMatchObject({ kind: 'keys-unavailable' });
   const { keys } = world.verifier;
-  expect(keys.alarms).toEqual([expect.stringMatching(/cannot verify any JWT: ENOENT/)]);
+  expect(keys.alarms.map(({ summary }) => summary)).toEqual([
+    expect.stringMatching(/cannot verify any JWT: ENOENT/),
+  ]);
   writeFileSync(path, `\ufeff${JSON.stringify({ keys: pairs.map(({ jwk }) => jwk) })}`, 'utf16le');
   // The node retries without waiting for a token.
   world.env.advance(11_000);
@@ -191,7 +193,9 @@ test('keeps the previous keys while a reload fails', async () => {
   expect(await world.check(token)).toMatchObject({ kind: 'valid' });
   rmSync(path);
   world.env.advance(301_000);
-  await expect.poll(() => keys.alarms).toEqual([expect.stringContaining('even if the provider has revoked')]);
+  await expect
+    .poll(() => keys.alarms.map(({ summary }) => summary))
+    .toEqual([expect.stringContaining('even if the provider has revoked')]);
   expect(keys.ageMs).toBe(301_000);
   expect(await world.check(await world.sign(pairs[2] as Pair))).toMatchObject({ kind: 'valid' });
   const newer = await world.sign(await pairOf('ES256', 'newer'));
@@ -243,7 +247,7 @@ test.each([
   const pair = pairs[1] as Pair;
   published = [{ ...pair, jwk: { ...pair.jwk, use } }];
   expect(await world.check(await world.sign(pair))).toMatchObject({ kind });
-  expect(world.verifier.keys.alarms).toEqual(alarms);
+  expect(world.verifier.keys.alarms.map(({ summary }) => summary)).toEqual(alarms);
 });
 
 test('a provider with an untrusted certificate is reported at startup', async () => {
@@ -253,5 +257,7 @@ test('a provider with an untrusted certificate is reported at startup', async ()
   onTestFinished(() => void provider.close());
   const { keys } = new World(`https://127.0.0.1:${(provider.address() as AddressInfo).port}`).verifier;
   await keys.start();
-  expect(keys.alarms).toEqual([expect.stringMatching(/certificate is not trusted.*NODE_EXTRA_CA_CERTS/)]);
+  expect(keys.alarms.map(({ summary }) => summary)).toEqual([
+    expect.stringMatching(/certificate is not trusted.*NODE_EXTRA_CA_CERTS/),
+  ]);
 });

@@ -7,6 +7,7 @@ import { readFile } from 'node:fs/promises';
 import { createLocalJWKSet, errors, type JSONWebKeySet, type JWK, type JWTVerifyGetKey } from 'jose';
 import { isUrl } from '../config/host.ts';
 import { decodeTextFile } from '../config/text-file.ts';
+import type { Alarm } from '../core/alarm.ts';
 import { certificateProblem } from '../core/tls/certificate-problem.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -77,14 +78,30 @@ export class KeySet {
     return this.#deps.env.clock.monotonicMs() - this.#loadedMs;
   }
 
-  get alarms(): readonly string[] {
-    if (this.#failure === undefined)
-      return this.#keys !== undefined && this.#count === 0 ? [noSigningKey] : [];
+  get alarms(): readonly Alarm[] {
+    if (this.#failure === undefined) {
+      if (this.#keys === undefined || this.#count > 0) return [];
+      return [
+        {
+          summary: noSigningKey,
+          problem: 'This node rejects every JWT, because access.jwt.keys contains no public signing key.',
+          remedy:
+            "Point access.jwt.keys at your identity provider's JSON Web Key Set, which must contain an RSA, EC or OKP key.",
+        },
+      ];
+    }
     const effect =
       this.#keys === undefined
         ? 'this node cannot verify any JWT'
         : 'this node uses the last keys that it loaded, even if the provider has revoked them';
-    return [`cannot load access.jwt.keys, so ${effect}: ${this.#failure}`];
+    return [
+      {
+        summary: `cannot load access.jwt.keys, so ${effect}: ${this.#failure}`,
+        problem: `The keys in access.jwt.keys can't be loaded (${this.#failure}), so ${effect}.`,
+        remedy:
+          'Check the file or URL in access.jwt.keys, and make sure that the node can reach your identity provider. Avoid restarting the node until then.',
+      },
+    ];
   }
 
   /** Increases whenever the keys change. */

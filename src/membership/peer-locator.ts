@@ -8,6 +8,7 @@
  */
 
 import type { Config } from '../config/config.ts';
+import type { Alarm } from '../core/alarm.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
 import {
   decodeAddress,
@@ -126,7 +127,7 @@ export class PeerLocator {
     if (address === undefined || isSameAddress(address, this.#deps.layout.member(node))) return undefined;
     this.#announced.set(node, address);
     this.search(node);
-    const duplicate = this.#duplicateText(hello);
+    const duplicate = this.#duplicateAlarm(hello)?.summary;
     if (duplicate !== undefined)
       this.#duplicates.set(node, { hello, atMs: this.#deps.env.clock.monotonicMs() });
     return duplicate;
@@ -139,11 +140,11 @@ export class PeerLocator {
     return address !== undefined && layout.isMember(node) && !isSameAddress(address, layout.member(node));
   }
 
-  /** One message for each node ID that two running processes claim. */
-  get alarms(): readonly string[] {
+  /** One alarm for each node ID that two running processes claim. */
+  get alarms(): readonly Alarm[] {
     const sinceMs = this.#deps.env.clock.monotonicMs() - duplicateAlarmMs;
     return [...this.#duplicates.values()].flatMap(({ hello, atMs }) =>
-      atMs < sinceMs ? [] : (this.#duplicateText(hello) ?? []),
+      atMs < sinceMs ? [] : (this.#duplicateAlarm(hello) ?? []),
     );
   }
 
@@ -243,17 +244,21 @@ export class PeerLocator {
   }
 
   /** Describes the conflict if another process with the same node ID is up at another address. */
-  #duplicateText(hello: Hello): string | undefined {
+  #duplicateAlarm(hello: Hello): Alarm | undefined {
     const { nodeId: node } = hello;
     const process = this.#view.processOf(node);
     const address = decodeAddress(hello.address);
     if (process === undefined || address === undefined || isSameProcess(process, hello)) return undefined;
     const current = this.#deps.layout.member(node);
     if (isSameEndpoint(address, current)) return undefined;
-    return (
-      `two processes are running with node ID ${node}: the one at ${textOf(address)} is rejected while the one at ${textOf(current)} ` +
-      'is up. Stop one of them'
-    );
+    return {
+      summary:
+        `two processes are running with node ID ${node}: the one at ${textOf(address)} is rejected while the one at ${textOf(current)} ` +
+        'is up. Stop one of them',
+      problem: `Two processes are running with node ID ${node}. The cluster uses the one at ${textOf(current)} and rejects the one at ${textOf(address)}.`,
+      remedy: "Stop the process that you don't need.",
+      peer: node,
+    };
   }
 }
 

@@ -4,6 +4,7 @@
  */
 
 import type { Config, MemberConfig } from '../config/config.ts';
+import type { Alarm } from '../core/alarm.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ProbeCounts } from '../core/membership/failure-detector.ts';
@@ -237,7 +238,7 @@ export class Peers {
   }
 
   /** Messages about peer address conflicts that need an operator's attention. */
-  get alarms(): readonly string[] {
+  get alarms(): readonly Alarm[] {
     return this.#locator.alarms;
   }
 

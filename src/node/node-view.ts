@@ -5,13 +5,13 @@ import type { NodeAddresses, NodeView } from '../api/admin/topology-service.ts';
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { plainPorts } from '../config/tls-config.ts';
-import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ClientServer } from '../grpc-server/server.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';
+import { alarmsOf } from './node-alarms.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
@@ -58,82 +58,6 @@ export function addressesOfNode(layout: ClusterLayout, node: NodeId): NodeAddres
   const { host, clientPort, peerPort } = layout.member(node);
   const name = host.includes(':') ? `[${host}]` : host;
   return { client: `${name}:${clientPort}`, peer: `${name}:${peerPort}` };
-}
-
-/** Returns one sentence for each problem that needs an operator's attention. */
-function alarmsOf(parts: NodeParts, config: Config, unreadyReason: string | undefined): readonly string[] {
-  const { peers, store } = parts;
-  const alarms: string[] = [];
-  if (unreadyReason !== undefined) alarms.push(unreadyReason);
-  for (const peer of peers.liveness.view()) {
-    const { state, reason } = viewOfNode(parts, config, peer.node as NodeId);
-    if (state !== 'up') alarms.push(`${peer.node} is ${state}: ${reason}`);
-    const aheadMs = Math.abs(peer.clockOffsetMicros ?? 0) / 1000;
-    if (aheadMs > config.clock.aheadMsMax) {
-      alarms.push(
-        `the clock of ${peer.node} differs from this node's by ${Math.round(aheadMs)} ms: synchronize both with NTP`,
-      );
-    }
-  }
-  if (store.records.corruptRecords > 0) {
-    alarms.push(
-      `${store.records.corruptRecords} corrupt records are waiting to be repaired from other replicas: check this node's disk`,
-    );
-  }
-  const hintShare = store.hints.bytes / Math.max(1, config.hints.bytesMax);
-  if (hintShare > hintShareAlarming) {
-    alarms.push(
-      `hints use ${Math.round(100 * hintShare)}% of hints.bytes_max: beyond that limit, they are dropped and anti-entropy must repair the writes`,
-    );
-  }
-  if (isAwaitingVote(parts.layout.map, parts.layout.self.id)) {
-    alarms.push(`this node's new store cannot vote on linearizable keys yet: ${reasonWithoutVote(parts)}`);
-  }
-  const { overdue } = parts.tombstones.collection.counters;
-  if (overdue > 0) {
-    alarms.push(
-      `${overdue} tombstones are waiting for a replica that has not completed anti-entropy in twice tombstones.grace_ms: bring that replica back`,
-    );
-  }
-  return [
-    ...alarms,
-    ...(parts.security?.certificates.alarms ?? []),
-    ...(parts.access.jwt?.keys.alarms ?? []),
-    ...exchangeAlarms(parts, config),
-  ];
-}
-
-function reasonWithoutVote({ storeRebuild, storeCatchUp, layout }: NodeParts): string {
-  if (storeRebuild.isCopying) return 'it is still copying them';
-  const { uncompared, isLevel: isInSync } = storeCatchUp;
-  if (uncompared.length > 0) return `it must first complete anti-entropy with ${uncompared.join(', ')}`;
-  if (isInSync) return 'it is waiting for the next cluster map';
-  return `most replicas of some keys have a new or copied data directory. To continue with the data that they have, run kindred cluster recover --confirm ${layout.map.clusterId}`;
-}
-
-/** An alarm is raised when hints use more than this fraction of their limit. */
-const hintShareAlarming = 0.8;
-/**
- * Anti-entropy should succeed with every live peer in each interval. An alarm is raised after this many intervals without success,
- * but no sooner than after one minute.
- */
-const intervalsAlarming = 10;
-const exchangeMsAlarming = 60_000;
-
-function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config): readonly string[] {
-  if (!config.antiEntropy.enabled) return [];
-  const alarmingMs = Math.max(exchangeMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
-  const nowMs = env.clock.monotonicMs();
-  return antiEntropy.rounds().flatMap(({ peer, waitsSinceMs, lastOutcome }) => {
-    const upForMs = peers.liveness.viewOf(peer)?.sinceMs ?? 0;
-    const forMs = waitsSinceMs === undefined ? 0 : Math.min(upForMs, nowMs - waitsSinceMs);
-    // Don't raise an alarm for a peer that is unreachable or has just come back.
-    if (forMs <= alarmingMs) return [];
-    if (!antiEntropy.pairs().some((pair) => pair.peer === peer)) return [];
-    const last =
-      lastOutcome === undefined ? 'no exchange has started' : `the last exchange ended as ${lastOutcome}`;
-    return [`anti-entropy with ${peer} has not succeeded for ${Math.round(forMs / 60_000)} minutes: ${last}`];
-  });
 }
 
 /**
@@ -186,7 +110,7 @@ export function snapshotOf(
       cluster_map: layout.version,
       partitions_led: parts.leaders.count,
     },
-    alarms: alarmsOf(parts, config, unreadyReason),
+    alarms: alarmsOf(parts, config, unreadyReason, (node) => viewOfNode(parts, config, node)),
   };
 }
 

@@ -18,7 +18,7 @@ import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
 import { createFoundation } from './foundation.ts';
-import { membershipAlarms } from './membership-alarms.ts';
+import { MemberHealthSource } from './member-health.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
@@ -39,6 +39,7 @@ export class Node {
   readonly #failed = Promise.withResolvers<EngineError>();
   readonly #removed = Promise.withResolvers<void>();
   readonly #services: ServiceRunner;
+  readonly #health: MemberHealthSource;
   #server: ClientServer | undefined;
   #http: HttpPort | undefined;
   #stopped: Promise<void> | undefined;
@@ -48,6 +49,7 @@ export class Node {
     this.config = config;
     this.#parts = parts;
     this.#services = new ServiceRunner(parts);
+    this.#health = new MemberHealthSource(parts, config, () => this.snapshot);
     this.coordinator = parts.coordinator;
     this.metrics = parts.metrics;
     parts.store.onFailure((error) => this.#failed.resolve(error));
@@ -137,8 +139,7 @@ export class Node {
 
   /** The gauges and alarms that the diagnostic service shows. */
   get snapshot(): NodeSnapshot {
-    const snapshot = snapshotOf(this.#parts, this.config, this.#server, this.unreadyReason);
-    return { ...snapshot, alarms: [...snapshot.alarms, ...membershipAlarms(this.#parts)] };
+    return snapshotOf(this.#parts, this.config, this.#server, this.unreadyReason);
   }
 
   /** Rejects new requests, waits up to `deadlineMs` for those in flight, and then closes the peer links and the store. */
@@ -150,7 +151,7 @@ export class Node {
   /** Connects to the peers, and waits until they have accepted this node's store. */
   async #join(givenUp: Promise<unknown> | undefined): Promise<void> {
     const { peers, store } = this.#parts;
-    await peers.start(this.#parts.peerCalls);
+    await peers.start({ ...this.#parts.peerCalls, ...this.#health.calls });
     // Let the peers check this store for a rollback before saving a new watermark, because the new watermark could hide the
     // rollback. The wait ends immediately if a peer rejects the store.
     const failure = await Promise.race([
@@ -176,7 +177,7 @@ export class Node {
       {
         env,
         admission: this.#parts.admission,
-        services: wireServices(this.#parts, this.config, () => this.snapshot),
+        services: wireServices(this.#parts, this.config, () => this.snapshot, this.#health),
         descriptors,
         gate: this.#parts.security?.clients,
         access: this.#parts.access.control,

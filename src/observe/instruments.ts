@@ -89,7 +89,7 @@ class Count implements CounterSeries, Series {
   }
 }
 
-class Distribution implements HistogramSeries, Series {
+export class Distribution implements HistogramSeries, Series {
   readonly #bounds: readonly number[];
   /** The count of each bucket, not cumulative. The last bucket counts the values above the highest bound. */
   readonly #counts: Float64Array;
@@ -106,6 +106,15 @@ class Distribution implements HistogramSeries, Series {
     while (index < bounds.length && value > (bounds[index] as number)) index++;
     this.#counts[index] = (this.#counts[index] as number) + 1;
     this.#sum += value;
+  }
+
+  /** Returns the cumulative count for each upper bound. The last bucket has no bound. */
+  buckets(): readonly { readonly bound: number | undefined; readonly count: number }[] {
+    let count = 0;
+    return Array.from(this.#counts, (inBucket, index) => {
+      count += inBucket;
+      return { bound: this.#bounds[index], count };
+    });
   }
 
   text(name: string, labels: string): string {
@@ -157,7 +166,7 @@ export abstract class MetricSet {
   }
 
   /** A counter without labels. */
-  protected count(name: string, help: string): CounterSeries {
+  protected count(name: string, help: string): CounterSeries & { readonly total: number } {
     return this.counter(name, help).with();
   }
 

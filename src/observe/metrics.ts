@@ -4,6 +4,7 @@
  */
 
 import { collectDefaultMetrics, Registry } from 'prom-client';
+import { ClientOperations } from './client-operations.ts';
 import { ClusterMetrics } from './cluster-metrics.ts';
 import { type CounterSeries, Family, type HistogramSeries, MetricSet } from './instruments.ts';
 import { LinearizableMetrics } from './linearizable-metrics.ts';
@@ -25,6 +26,7 @@ const valueBoundsBytes = [0, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048
 export class Metrics extends MetricSet {
   readonly cluster = new ClusterMetrics(this.registry);
   readonly linearizable = new LinearizableMetrics(this.registry);
+  readonly clientOperations = new ClientOperations(latencyBoundsSeconds);
 
   readonly #requestsTotal = this.counter(
     'kindred_requests_total',
@@ -257,6 +259,7 @@ export class Metrics extends MetricSet {
    */
   requestRejected(method: string, code: string, reason: string): void {
     this.#requestsTotal.with(method, '', '', code, reason).add();
+    this.clientOperations.ended(method, code, reason);
     // Only load shedding sets a reason.
     if (reason !== '') this.#shedTotal.with(reason).add();
   }

@@ -22,6 +22,7 @@ import {
   ListLeaf,
   MapVote,
   ReadChange,
+  ReadHealth,
   ReadRange,
   ReadTree,
   type ReplicaCall,
@@ -62,6 +63,7 @@ interface ReplyNames {
   leadKey: 'keyLed';
   scanPartition: 'scannedPartition';
   followChanges: 'followedChanges';
+  readHealth: 'memberHealth';
 }
 
 /** The calls that every release supports. Don't add new calls to this list. */
@@ -107,6 +109,11 @@ interface PeerCall<Name extends CallName> extends Message<CallOf<Name>> {
 
 /** The overhead of the ID, timeout, tags and lengths for one call or reply. */
 export const envelopeBytes = 48;
+
+const alreadyEncoded: Omit<Message<Uint8Array>, 'field'> = {
+  bytesMax: (message) => message.byteLength,
+  write: (frame, message) => frame.content(message),
+};
 
 export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   read: {
@@ -156,12 +163,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     field: 5,
     bytesMax: ({ operation }) => operation.byteLength,
     write: (frame, { operation }) => frame.bytes(1, operation),
-    reply: {
-      name: 'operationResult',
-      field: 4,
-      bytesMax: (result) => result.byteLength,
-      write: (frame, result) => frame.content(result),
-    },
+    reply: { name: 'operationResult', field: 4, ...alreadyEncoded },
     background: false,
     needsJoined: true,
   },
@@ -390,6 +392,15 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       write: encodedBy(FollowedChanges),
     },
     background: false,
+    needsJoined: false,
+  },
+  readHealth: {
+    field: 19,
+    bytesMax: ({ nodeIds }) => nodeIds.reduce((bytes, id) => bytes + id.length * 3 + 4, 0),
+    write: encodedBy(ReadHealth),
+    reply: { name: 'memberHealth', field: 19, ...alreadyEncoded },
+    background: false,
+    unplaced: true,
     needsJoined: false,
   },
 };

@@ -87,7 +87,7 @@ test.each<[string, () => Promise<KeyPair>, RegExp]>([
   const certificates = open();
   await renew(certificates, await issue());
   expect(certificates.current.context.cert).toBe(good.certificate);
-  expect(certificates.alarms).toEqual([expect.stringMatching(alarm)]);
+  expect(certificates.alarms.map(({ summary }) => summary)).toEqual([expect.stringMatching(alarm)]);
   expect(lines).toHaveLength(1);
 });
 
@@ -138,7 +138,7 @@ test('an intermediate that expires first shows in the metric, the alarms and the
     expect.stringMatching(/^the intermediate certificate "CN=short" expires on/),
     expect.stringMatching(/^the intermediate certificate "CN=short" has expired/),
   ]);
-  expect(certificates.alarms).toEqual([expect.stringContaining('has expired')]);
+  expect(certificates.alarms.map(({ summary }) => summary)).toEqual([expect.stringContaining('has expired')]);
 });
 
 test.each(pemVariants)('PEM files are read at startup and on reload: %s', async (_, save) => {

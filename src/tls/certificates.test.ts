@@ -119,7 +119,7 @@ test('ignores unusable files and reports them once', async () => {
     for (let polls = 0; polls < 3; polls++) await certificates.look();
     expect(lines).toHaveLength(1);
     expect(lines[0]).toMatch(message);
-    expect(certificates.alarms).toEqual([expect.stringMatching(message)]);
+    expect(certificates.alarms.map(({ summary }) => summary)).toEqual([expect.stringMatching(message)]);
     expect(certificates.current.context.cert).toBe(first.certificate);
   }
 });
@@ -129,7 +129,9 @@ test('an invalid certificate never replaces a valid one', async () => {
   credentials.write(await authority.issue('node', 'n1', { from: -10, until: -1 }));
   for (let polls = 0; polls < 2; polls++) await certificates.look();
   expect(certificates.current.context.cert).toBe(first.certificate);
-  expect(certificates.alarms).toEqual([expect.stringMatching(/has expired or is not valid yet/)]);
+  expect(certificates.alarms.map(({ summary }) => summary)).toEqual([
+    expect.stringMatching(/has expired or is not valid yet/),
+  ]);
 });
 
 test('rejects the certificate of another node', async () => {
@@ -139,7 +141,7 @@ test('rejects the certificate of another node', async () => {
   credentials.write(other);
   for (let polls = 0; polls < 2; polls++) await certificates.look();
   expect(certificates.current.context.cert).toBe(first.certificate);
-  expect(certificates.alarms).toEqual([
+  expect(certificates.alarms.map(({ summary }) => summary)).toEqual([
     expect.stringMatching(
       /tls\.crt: the certificate names .*node\/n2.* instead of "kindred:\/\/test\/node\/n1"/,
     ),
@@ -159,11 +161,11 @@ test('warns at startup that peers will reject a client certificate', async () =>
 
 test('raises alarms before and after expiry', async () => {
   credentials.write(await authority.issue('node', 'n1', { from: -300, until: 13 }));
-  expect(open().alarms).toEqual([
+  expect(open().alarms.map(({ summary }) => summary)).toEqual([
     expect.stringMatching(/^the certificate of this node expires on 20.*: renew it$/),
   ]);
   credentials.write(await authority.issue('node', 'n1', { from: -10, until: -1 }));
-  expect(open().alarms).toEqual([
+  expect(open().alarms.map(({ summary }) => summary)).toEqual([
     'the certificate of this node has expired: clients and peers will reject it',
   ]);
   // One-day certificates are renewed automatically.

@@ -6,6 +6,7 @@
 import { readFile } from 'node:fs/promises';
 import { ConfigError } from '../config/config-error.ts';
 import { decodeTextFile, readTextFile } from '../config/text-file.ts';
+import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import type { Caller } from '../core/tls/caller.ts';
 import { daysLeft, isOverdue, isValidAt, type Life } from '../core/tls/certificate-life.ts';
 import { certificateProblem } from '../core/tls/certificate-problem.ts';
@@ -93,14 +94,27 @@ export class Certificates implements BackgroundService {
     return [...days];
   }
 
-  get alarms(): readonly string[] {
-    const unused = this.#problem === undefined ? [] : [`new certificates are not used: ${this.#problem}`];
-    return [...this.#currentAlarms, ...unused];
+  get alarms(): readonly Alarm[] {
+    if (this.#problem === undefined) return this.#currentAlarms;
+    const unused = {
+      summary: `new certificates are not used: ${this.#problem}`,
+      problem: `The certificate files changed, but this node can't use them: ${this.#problem}.`,
+      remedy:
+        'Fix the files before you restart the node, because the previous certificates exist only in its memory.',
+    };
+    return [...this.#currentAlarms, unused];
   }
 
-  get #currentAlarms(): readonly string[] {
+  get #currentAlarms(): readonly Alarm[] {
     const alarms = this.#current.chain.map((link) => lifeAlarm(nameOf(link), link.life, this.#nowMs));
-    return [...alarms, this.#rejection].filter((alarm) => alarm !== undefined);
+    if (this.#rejection !== undefined) {
+      alarms.push({
+        summary: this.#rejection,
+        problem: "Other nodes would reject this node's certificate.",
+        remedy: `Replace the certificate files, which the node reloads automatically. ${sentenceOf(this.#rejection)}`,
+      });
+    }
+    return alarms.filter((alarm) => alarm !== undefined);
   }
 
   /** Reloads the files. Keeps the current certificates if the new ones are unusable. */
@@ -203,7 +217,7 @@ export class Certificates implements BackgroundService {
       this.#rejection = rejection;
       if (rejection === undefined) this.#accepted = current;
     } else this.#rejection = undefined;
-    const alarms = this.#currentAlarms;
+    const alarms = this.#currentAlarms.map(({ summary }) => summary);
     for (const alarm of alarms) {
       if (!this.#loggedAlarms.includes(alarm)) this.#log[isInvalid ? 'error' : 'warn'](alarm);
     }
@@ -229,11 +243,31 @@ function nameOf({ role, subject }: ChainLink): string {
   return `the ${role === 'authority' ? 'CA' : role} certificate ${JSON.stringify(subject)}`;
 }
 
-function lifeAlarm(what: string, life: Life, nowMs: number): string | undefined {
-  if (life.notBeforeMs > nowMs) return `${what} is not valid yet: compare the clocks`;
-  if (life.notAfterMs < nowMs) return `${what} has expired: clients and peers will reject it`;
+function lifeAlarm(what: string, life: Life, nowMs: number): Alarm | undefined {
+  const subject = sentenceOf(what).slice(0, -1);
+  if (life.notBeforeMs > nowMs) {
+    return {
+      summary: `${what} is not valid yet: compare the clocks`,
+      problem: `${subject} is not valid yet.`,
+      remedy: 'Check the clocks of this node and of the machine that issued the certificate.',
+    };
+  }
+  const renewal = {
+    remedy: 'Renew the certificate and replace its file. The node loads it without a restart.',
+  };
+  if (life.notAfterMs < nowMs) {
+    return {
+      summary: `${what} has expired: clients and peers will reject it`,
+      problem: `${subject} has expired, so clients and other nodes will reject it.`,
+      ...renewal,
+    };
+  }
   if (!isOverdue(life, nowMs)) return undefined;
-  return `${what} expires on ${dayText(life)}: renew it`;
+  return {
+    summary: `${what} expires on ${dayText(life)}: renew it`,
+    problem: `${subject} expires on ${dayText(life)}.`,
+    ...renewal,
+  };
 }
 
 function dayText({ notAfterMs }: Life): string {

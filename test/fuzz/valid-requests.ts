@@ -146,6 +146,7 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
           group: random.pick([undefined, bytesOf(random, 1)]),
         },
         reverse: random.below(4) === 0,
+        conflictsOnly: random.pick([undefined, false, true]),
         content: random.below(5),
         resumeToken: bytesOf(random, random.pick([0, 0, 40])),
         limit: random.below(3),
@@ -172,6 +173,8 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       return { key: keyOf(random), includeData: random.percent(50) };
     case 'GetHotSpots':
       return { limit: random.below(120) };
+    case 'GetClusterHealth':
+      return { nodeIds: random.pick([[], ['n1'], ['n1', 'n1', 'nobody']]) };
     case 'GetNodeStatus':
       return {};
     case 'WatchTopology':

@@ -24,7 +24,10 @@ const declarationPatterns = [
 ];
 
 function declarationsIn(file: string, source: string): Declaration[] {
-  const code = source.replaceAll(/^ *(?:\/\/|\/?\*).*\n/gm, '');
+  // The page quotes an alarm's summary, which is the text that `kindred status` shows.
+  const code = source
+    .replaceAll(/^ *(?:\/\/|\/?\*).*\n/gm, '')
+    .replaceAll(/\b(?:problem|remedy):\s+(?:`[^`]*`|'[^'\n]*'|"[^"\n]*")/g, '');
   return declarationPatterns.flatMap((pattern) =>
     [...code.matchAll(pattern)].map((match) => ({ file, name: match[1] as string, code: match[0] })),
   );

@@ -62,7 +62,11 @@ test('a second process with the same node id is rejected and reported until the 
     `n3 is already a member at 127.0.0.1:${places.n3.peer_port}`,
   );
   const second = await cluster.start('n3', { ...places, n3 }, { directory: 'second' });
-  const alarms = () => cluster.get('n1').node.snapshot.alarms.join();
+  const alarms = () =>
+    cluster
+      .get('n1')
+      .node.snapshot.alarms.map(({ summary }) => summary)
+      .join();
   await expect
     .poll(alarms, pollOptions)
     .toContain(`two processes are running with node ID n3: the one at 127.0.0.1:${n3.peer_port} is rejected`);
@@ -88,7 +92,7 @@ test('a node of another cluster with the same id and node names is rejected', sl
   await cluster.stop('other');
   const other = await cluster.start('n3', { ...theirs, n1: ours.n1 }, { directory: 'other' });
   await expect
-    .poll(() => other.node.snapshot.alarms.join(), pollOptions)
+    .poll(() => other.node.snapshot.alarms.map(({ summary }) => summary).join(), pollOptions)
     .toContain('may belong to another cluster');
 });
 
@@ -159,7 +163,7 @@ test('after all directories were copied, errors and alarms name the command that
   const command = 'kindred cluster recover --confirm shop';
   await expect(n1.keyValue.get({ key })).rejects.toThrow(command);
   await expect(n1.cluster.createBucket({ name: 'carts' })).rejects.toThrow(command);
-  expect(n1.node.snapshot.alarms.join()).toContain(command);
+  expect(n1.node.snapshot.alarms.map(({ summary }) => summary).join()).toContain(command);
 
   await n1.cluster.recoverCluster({ confirm: 'shop' });
   await expectKey(cluster, 'n1');

@@ -1,8 +1,9 @@
-/** DiagnosticService: read-only views of a key's replicas, replica divergence and the health of this node. */
+/** DiagnosticService: read-only views of a key's replicas, replica divergence and the health of the members. */
 
 import { status } from '@grpc/grpc-js';
 import type { Coordination, ReplicaView } from '../../coordinator/operation.ts';
 import { keyTarget, onBucketOrAll, onCluster, onKey } from '../../core/access/permission.ts';
+import type { Alarm } from '../../core/alarm.ts';
 import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
@@ -14,6 +15,7 @@ import type { HotName, HotSpots } from '../../core/traffic/hot-spots.ts';
 import type { Env } from '../../env/env.ts';
 import {
   DiagnosticServiceDefinition,
+  type GetClusterHealthRequest,
   type GetHotSpotsRequest,
   type GetHotSpotsResponse,
   type HotKey,
@@ -29,13 +31,14 @@ import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { type KeyLimits, namedBucket, namedKey } from '../key-value/named-key.ts';
 import { versionMessage } from '../key-value/read-response.ts';
+import { clusterHealth, type HealthSource } from './cluster-health.ts';
 import { measureDivergence, mergeViews, type SampledStore, sampleStoreKeys } from './divergence.ts';
 import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topology-service.ts';
 
-/** A node's health. Gauge names end with their unit. Each alarm is a sentence that describes a problem. */
+/** A node's health. Gauge names end with their unit. */
 export interface NodeSnapshot {
   readonly gauges: Readonly<Record<string, number>>;
-  readonly alarms: readonly string[];
+  readonly alarms: readonly Alarm[];
 }
 
 export interface DiagnosticDependencies {
@@ -44,6 +47,7 @@ export interface DiagnosticDependencies {
   readonly coordination: Coordination;
   readonly topology: TopologyDependencies;
   readonly snapshot: () => NodeSnapshot;
+  readonly health: HealthSource;
   readonly sampledStore: SampledStore;
   readonly hotSpots: HotSpots;
 }
@@ -106,18 +110,32 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
       },
       async getNodeStatus() {
         const { gauges, alarms } = snapshot();
-        const whole: Record<string, number> = {};
-        // Round and clamp the gauges, because the proto field holds only unsigned integers.
-        for (const [name, value] of Object.entries(gauges)) whole[name] = Math.max(0, Math.round(value));
-        return { node: nodeMessage(self, topology, false), gauges: whole, alarms: [...alarms] };
+        const summaries = alarms.map(({ summary }) => summary);
+        return { node: nodeMessage(self, topology, false), gauges: wholeGauges(gauges), alarms: summaries };
+      },
+      async getClusterHealth(request: GetClusterHealthRequest, call: Call) {
+        return await clusterHealth(
+          self,
+          dependencies.health,
+          request,
+          call.deadlineMs - env.clock.monotonicMs(),
+        );
       },
     },
     {
       inspectKey: onKey('inspect'),
       getNodeStatus: onCluster('inspect'),
+      getClusterHealth: onCluster('inspect'),
       getHotSpots: onCluster('inspect'),
       measureDivergence: onBucketOrAll('inspect'),
     },
+  );
+}
+
+/** Rounds and clamps the gauges, because the proto field holds only unsigned integers. */
+export function wholeGauges(gauges: NodeSnapshot['gauges']): Record<string, number> {
+  return Object.fromEntries(
+    Object.entries(gauges).map(([name, value]) => [name, Math.max(0, Math.round(value))]),
   );
 }
 
@@ -230,7 +248,7 @@ function list(nodes: readonly string[]): string {
 const hotSpotsDefault = 10;
 const hotSpotsMax = 100;
 
-function hotSpotsResponse(
+export function hotSpotsResponse(
   hotSpots: HotSpots,
   { limit }: GetHotSpotsRequest,
   nowMs: number,

@@ -77,7 +77,9 @@ export class ForwardedOperations {
       layoutVersion: layoutVersion(),
       encodeContext: undefined,
     });
-    metrics.requestEnded(method, '', '', codeText(item.code), reasonText(item.detail?.reason ?? 0), 0);
+    const [code, reason] = [codeText(item.code), reasonText(item.detail?.reason ?? 0)];
+    metrics.requestEnded(method, '', '', code, reason, 0);
+    metrics.clientOperations.ended(method, code, reason);
     if (isOutcomeUnknown(item)) metrics.writeOutcomeUnknown.add();
     return item;
   }

@@ -4,7 +4,7 @@ import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode as WireConflictMode } from '../../gen/kindred/v1/types.ts';
 import { getLinearizable } from '../linearizable/linearizable-reads.ts';
 import type { ClientOperation } from './operation.ts';
-import { type ConflictMode, getResponseOf, type ReadView } from './read-response.ts';
+import { type ConflictMode, getResponseOf, hasSiblings, type ReadView } from './read-response.ts';
 import { achievedMessage, choiceOf } from './request-options.ts';
 
 export const get: ClientOperation<'get'> = {
@@ -23,6 +23,8 @@ export const get: ClientOperation<'get'> = {
       omitData: options?.omitData ?? false,
     };
     const result = await coordination.read(read);
+    if (run.how.call !== undefined && hasSiblings(result.record, view.nowMicros))
+      metrics.clientOperations.readsWithSiblings++;
     const response = responseOf(result, view, tokens);
     metrics.siblingsPerRead.observe(response.versions.length);
     return response;

@@ -133,7 +133,12 @@ export interface OperationDependencies {
   readonly storedBytes: { isFull(bucket: string): boolean };
   readonly metrics: Pick<
     Metrics,
-    'requestEnded' | 'siblingsPerRead' | 'valueBytes' | 'replayedWrites' | 'writeOutcomeUnknown'
+    | 'requestEnded'
+    | 'clientOperations'
+    | 'siblingsPerRead'
+    | 'valueBytes'
+    | 'replayedWrites'
+    | 'writeOutcomeUnknown'
   >;
   readonly reportIncident: ReportIncident;
   /** Tracks the busiest keys and callers. */
@@ -352,6 +357,7 @@ export class OperationRun<Name extends OperationName> {
     metrics.requestEnded(method, this.#key?.bucket.name ?? '', this.#level, code, reason, seconds);
     if (this.node.audit?.writes === true) this.#notify(method, code);
     const { call } = this.how;
+    if (call !== undefined) metrics.clientOperations.ended(method, code, reason, seconds);
     if (call !== undefined && this.#key !== undefined && this.node.hotSpots?.isNext() === true)
       this.#sample(this.node.hotSpots, this.#key, call);
   }

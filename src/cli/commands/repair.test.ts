@@ -100,6 +100,7 @@ class ScriptedNode {
       inspectKey: async () => ({}),
       getNodeStatus: async () => ({}),
       getHotSpots: async () => ({}),
+      getClusterHealth: async () => ({}),
       measureDivergence: async () => {
         if (this.divergence === 'fails') throw new ServerError(Code.INTERNAL, 'no');
         return MeasureDivergenceResponse.create(this.divergence);

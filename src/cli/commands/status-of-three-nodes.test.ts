@@ -45,6 +45,7 @@ async function listen(id: string): Promise<void> {
   server.add(DiagnosticServiceDefinition, {
     inspectKey: async () => ({}),
     getHotSpots: async () => ({}),
+    getClusterHealth: async () => ({}),
     getNodeStatus: async () => ({
       gauges: gauges[id] ?? {},
       alarms: [`n3 is failed: both channels of ${id} are broken`, `the disk of ${id} is slow`],

@@ -40,6 +40,7 @@ beforeAll(async () => {
       inspectKey: unused,
       getNodeStatus: unused,
       measureDivergence: unused,
+      getClusterHealth: unused,
       getHotSpots: async () => {
         if (node.spots === undefined) throw new ServerError(Code.INTERNAL, 'no');
         return GetHotSpotsResponse.create(node.spots);

@@ -1,6 +1,7 @@
 import { accessService } from '../../api/admin/access-service.ts';
 import { audited } from '../../api/admin/audited-service.ts';
 import { bucketService } from '../../api/admin/bucket-service.ts';
+import type { HealthSource } from '../../api/admin/cluster-health.ts';
 import { clusterService } from '../../api/admin/cluster-service.ts';
 import { diagnosticService, type NodeSnapshot } from '../../api/admin/diagnostic-service.ts';
 import { operationService } from '../../api/admin/operation-service.ts';
@@ -18,6 +19,7 @@ export function wireServices(
   parts: NodeParts,
   config: Config,
   snapshot: () => NodeSnapshot,
+  health: HealthSource,
 ): readonly Service[] {
   const { env, coordinator, layout, keyValue } = parts;
   const { buckets, hash64, placementFor } = layout;
@@ -46,6 +48,7 @@ export function wireServices(
         coordination: coordinator,
         topology,
         snapshot,
+        health,
         sampledStore,
         hotSpots: parts.hotSpots,
       },

@@ -108,6 +108,8 @@ interface Run {
 }
 
 export class HintReplay implements BackgroundService {
+  /** The number of hints that have been replayed to each target since startup. */
+  readonly deliveredTo = new Map<NodeId, number>();
   readonly #deps: HintReplayDependencies;
   readonly #options: HintReplayOptions;
   readonly #running = new Set<NodeId>();
@@ -196,6 +198,7 @@ export class HintReplay implements BackgroundService {
       const { count } = run;
       if (count > 0) {
         this.#deps.metrics.hintsReplayed(target).add(count);
+        this.deliveredTo.set(target, (this.deliveredTo.get(target) ?? 0) + count);
         this.#deps.log.info({ peer: target, count }, `replayed ${count} hints to ${target}`);
       }
     }

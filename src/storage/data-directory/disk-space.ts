@@ -18,11 +18,12 @@ export class DiskSpace {
 
   /** The cached result of the last check. Each access starts a background refresh, so a hung disk never blocks the caller. */
   get last(): Space | undefined {
-    void this.#poll();
+    void this.poll();
     return this.#last;
   }
 
-  async #poll(): Promise<void> {
+  /** Refreshes `last`, unless a refresh is already running. Never rejects. */
+  async poll(): Promise<void> {
     if (this.#isLooking) return;
     this.#isLooking = true;
     try {

@@ -236,7 +236,7 @@ export class Cluster {
     const assessments: Assessment[] = [];
     for (const { id, node } of this.#processes.values()) {
       for (const alarm of node?.snapshot.alarms ?? []) {
-        const [, accused, state, reason] = /^(n\d) is (suspect|failed): (.*)$/.exec(alarm) ?? [];
+        const [, accused, state, reason] = /^(n\d) is (suspect|failed): (.*)$/.exec(alarm.summary) ?? [];
         if (accused === undefined || reason === undefined) continue;
         assessments.push({ by: id, node: accused, state: state as Assessment['state'], reason });
       }

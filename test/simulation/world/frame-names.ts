@@ -160,6 +160,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `${call.value.map === '' ? 'prepare' : 'accept'} map ${call.value.number}, ballot ${call.value.ballot}`;
     case 'readChange':
       return 'read change';
+    case 'readHealth':
+      return 'read health';
     case 'readRange':
       return `read range of partition ${call.value.partition}`;
     case 'scanPartition':
@@ -220,6 +222,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `map ${decodeMap(reply.value.map)?.number}`;
     case 'mapVote':
       return `${reply.value.granted ? 'granted' : 'not granted'}, promised ${reply.value.promised}`;
+    case 'memberHealth':
+      return 'health';
     case 'changeProgress':
       return reply.value.done ? 'change done' : `change waits: ${reply.value.waitsFor}`;
     case 'recordRange':

@@ -304,6 +304,9 @@ const diagnostic: DiagnosticServiceImplementation = {
       ],
     });
   },
+  async getClusterHealth() {
+    return {};
+  },
   async getHotSpots() {
     return {};
   },

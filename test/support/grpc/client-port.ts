@@ -20,7 +20,7 @@ import { descriptors } from '../../../src/gen/descriptors.ts';
 import { AccessServiceDefinition } from '../../../src/gen/kindred/v1/access.ts';
 import { BucketServiceDefinition } from '../../../src/gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../../src/gen/kindred/v1/cluster.ts';
-import { DiagnosticServiceDefinition } from '../../../src/gen/kindred/v1/diagnostic.ts';
+import { DiagnosticServiceDefinition, MemberHealth } from '../../../src/gen/kindred/v1/diagnostic.ts';
 import { ExportServiceDefinition } from '../../../src/gen/kindred/v1/export.ts';
 import { KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../../src/gen/kindred/v1/operation.ts';
@@ -148,7 +148,11 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
     env,
     coordination,
     topology,
-    snapshot: () => ({ gauges: { requests_in_flight: admission.requests }, alarms: ['n3 is failed'] }),
+    snapshot: () => ({
+      gauges: { requests_in_flight: admission.requests },
+      alarms: [{ summary: 'n3 is failed', problem: 'n3 has failed.', remedy: 'Start n3.' }],
+    }),
+    health: { memberIds: () => [], of: async (nodeId) => MemberHealth.create({ nodeId }) },
     hotSpots: new HotSpots(0),
     sampledStore: { partitions: () => [], entries: async function* () {}, bucketOf: () => undefined },
   };

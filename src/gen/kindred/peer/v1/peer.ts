@@ -286,6 +286,9 @@ export interface ReplicaCall {
     | //
     /** Returns changes for a watch. */
     { $case: "followChanges"; value: FollowChanges }
+    | //
+    /** Returns the health of the node. */
+    { $case: "readHealth"; value: ReadHealth }
     | undefined;
 }
 
@@ -600,6 +603,9 @@ export interface ReplicaReply {
     | //
     /** The reply to FollowChanges. */
     { $case: "followedChanges"; value: FollowedChanges }
+    | //
+    /** The reply to ReadHealth, as an encoded kindred.v1.MemberHealth. */
+    { $case: "memberHealth"; value: Uint8Array }
     | undefined;
 }
 
@@ -1386,6 +1392,12 @@ export interface ScannedRecord {
   live: boolean;
   /** True if the record failed its checksum. In that case, only the key is set. */
   damaged: boolean;
+}
+
+/** A request for the health of a node, on behalf of DiagnosticService.GetClusterHealth. */
+export interface ReadHealth {
+  /** The members for which the node reports its view. */
+  nodeIds: string[];
 }
 
 function createBaseWaitRequest(): WaitRequest {
@@ -2495,6 +2507,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "followChanges":
         FollowChanges.encode(message.call.value, writer.uint32(146).fork()).join();
         break;
+      case "readHealth":
+        ReadHealth.encode(message.call.value, writer.uint32(154).fork()).join();
+        break;
     }
     return writer;
   },
@@ -2656,6 +2671,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "followChanges", value: FollowChanges.decode(reader, reader.uint32()) };
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.call = { $case: "readHealth", value: ReadHealth.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2732,6 +2755,10 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "followChanges", value: FollowChanges.fromJSON(object.followChanges) }
         : isSet(object.follow_changes)
         ? { $case: "followChanges", value: FollowChanges.fromJSON(object.follow_changes) }
+        : isSet(object.readHealth)
+        ? { $case: "readHealth", value: ReadHealth.fromJSON(object.readHealth) }
+        : isSet(object.read_health)
+        ? { $case: "readHealth", value: ReadHealth.fromJSON(object.read_health) }
         : undefined,
     };
   },
@@ -2776,6 +2803,8 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.scanPartition = ScanPartition.toJSON(message.call.value);
     } else if (message.call?.$case === "followChanges") {
       obj.followChanges = FollowChanges.toJSON(message.call.value);
+    } else if (message.call?.$case === "readHealth") {
+      obj.readHealth = ReadHealth.toJSON(message.call.value);
     }
     return obj;
   },
@@ -2881,6 +2910,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "followChanges": {
         if (object.call?.value !== undefined && object.call?.value !== null) {
           message.call = { $case: "followChanges", value: FollowChanges.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "readHealth": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "readHealth", value: ReadHealth.fromPartial(object.call.value) };
         }
         break;
       }
@@ -4586,6 +4621,9 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "followedChanges":
         FollowedChanges.encode(message.reply.value, writer.uint32(146).fork()).join();
         break;
+      case "memberHealth":
+        writer.uint32(154).bytes(message.reply.value);
+        break;
     }
     return writer;
   },
@@ -4747,6 +4785,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "followedChanges", value: FollowedChanges.decode(reader, reader.uint32()) };
             continue;
           }
+          case 19: {
+            if (tag !== 154) {
+              break;
+            }
+
+            message.reply = { $case: "memberHealth", value: reader.bytes() };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4822,6 +4868,10 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "followedChanges", value: FollowedChanges.fromJSON(object.followedChanges) }
         : isSet(object.followed_changes)
         ? { $case: "followedChanges", value: FollowedChanges.fromJSON(object.followed_changes) }
+        : isSet(object.memberHealth)
+        ? { $case: "memberHealth", value: bytesFromBase64(object.memberHealth) }
+        : isSet(object.member_health)
+        ? { $case: "memberHealth", value: bytesFromBase64(object.member_health) }
         : undefined,
     };
   },
@@ -4865,6 +4915,8 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.scannedPartition = ScannedPartition.toJSON(message.reply.value);
     } else if (message.reply?.$case === "followedChanges") {
       obj.followedChanges = FollowedChanges.toJSON(message.reply.value);
+    } else if (message.reply?.$case === "memberHealth") {
+      obj.memberHealth = base64FromBytes(message.reply.value);
     }
     return obj;
   },
@@ -4975,6 +5027,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "followedChanges": {
         if (object.reply?.value !== undefined && object.reply?.value !== null) {
           message.reply = { $case: "followedChanges", value: FollowedChanges.fromPartial(object.reply.value) };
+        }
+        break;
+      }
+      case "memberHealth": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "memberHealth", value: object.reply.value };
         }
         break;
       }
@@ -9369,6 +9427,79 @@ export const ScannedRecord: MessageFns<ScannedRecord> = {
     message.digest = object.digest ?? noBytes;
     message.live = object.live ?? false;
     message.damaged = object.damaged ?? false;
+    return message;
+  },
+};
+
+function createBaseReadHealth(): ReadHealth {
+  return { nodeIds: [] };
+}
+
+export const ReadHealth: MessageFns<ReadHealth> = {
+  encode(message: ReadHealth, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.nodeIds) {
+      writer.uint32(10).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReadHealth {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReadHealth();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.nodeIds.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReadHealth {
+    return {
+      nodeIds: globalThis.Array.isArray(object?.nodeIds)
+        ? object.nodeIds.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.node_ids)
+        ? object.node_ids.map((e: any) => globalThis.String(e))
+        : [],
+    };
+  },
+
+  toJSON(message: ReadHealth): unknown {
+    const obj: any = {};
+    if (message.nodeIds?.length) {
+      obj.nodeIds = message.nodeIds;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<ReadHealth>): ReadHealth {
+    return ReadHealth.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReadHealth>): ReadHealth {
+    const message = createBaseReadHealth();
+    message.nodeIds = object.nodeIds?.map((e) => e) || [];
     return message;
   },
 };

@@ -1,0 +1,54 @@
+/** A node's disk usage for health reports. Measuring the data lists its files, so the result is cached. */
+
+import { sleep } from '../env/async.ts';
+import type { Env } from '../env/env.ts';
+import type { MemberHealth } from '../gen/kindred/v1/diagnostic.ts';
+import { DiskSpace } from '../storage/data-directory/disk-space.ts';
+import type { DataStore } from '../storage/data-store.ts';
+
+interface DiskUsageDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly store: Pick<DataStore, 'sizeBytes'>;
+  readonly log: { warn(fields: object, message: string): void };
+}
+
+const measureEveryMs = 10_000;
+/** How long reports wait for the first measurement. They never wait for later ones, so a hung disk doesn't delay them. */
+const firstWaitMs = 250;
+
+export class DiskUsage {
+  readonly #deps: DiskUsageDependencies;
+  readonly #space: DiskSpace | undefined;
+  #dataBytes = 0;
+  /** When the next measurement is due. It is infinite while one is running. */
+  #dueMs = Number.NEGATIVE_INFINITY;
+  #first: Promise<void> | undefined;
+
+  /** `path` is the data directory, or `undefined` for the memory engine. */
+  constructor(deps: DiskUsageDependencies, path: string | undefined) {
+    this.#deps = deps;
+    this.#space = path === undefined ? undefined : new DiskSpace(path);
+  }
+
+  async read(): Promise<Pick<MemberHealth, 'diskTotalBytes' | 'diskFreeBytes' | 'dataBytes'>> {
+    const { clock, timers } = this.#deps.env;
+    if (clock.monotonicMs() >= this.#dueMs) {
+      const measured = this.#measure();
+      this.#first ??= Promise.race([measured, sleep(timers, firstWaitMs)]);
+    }
+    await this.#first;
+    const space = this.#space?.last;
+    return { diskTotalBytes: space?.size ?? 0, diskFreeBytes: space?.free ?? 0, dataBytes: this.#dataBytes };
+  }
+
+  async #measure(): Promise<void> {
+    const { env, store, log } = this.#deps;
+    this.#dueMs = Number.POSITIVE_INFINITY;
+    try {
+      [this.#dataBytes] = await Promise.all([store.sizeBytes(), this.#space?.poll()]);
+    } catch (error) {
+      log.warn({ error }, 'cannot measure the size of the data directory');
+    }
+    this.#dueMs = env.clock.monotonicMs() + measureEveryMs;
+  }
+}

@@ -1,0 +1,139 @@
+/**
+ * Both sides of the `readHealth` peer call. Consoles poll every second, so a report reads only values that are already in memory.
+ * The call is small and uses the data channel, where it doesn't queue behind anti-entropy or partition transfers.
+ */
+
+import { status } from '@grpc/grpc-js';
+import { type HealthSource, healthError } from '../api/admin/cluster-health.ts';
+import { hotSpotsResponse, type NodeSnapshot, wholeGauges } from '../api/admin/diagnostic-service.ts';
+import { nodeStateMessage } from '../api/admin/topology-service.ts';
+import type { Config } from '../config/config.ts';
+import type { NodeId } from '../core/identity.ts';
+import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { type MemberCounters, MemberHealth, type PeerView } from '../gen/kindred/v1/diagnostic.ts';
+import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { type RequestFailure, request } from '../peer-link/peer-request.ts';
+import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import { DiskUsage } from './disk-usage.ts';
+import { viewOfNode } from './node-view.ts';
+import type { NodeParts } from './wiring/wiring.ts';
+
+export class MemberHealthSource implements HealthSource {
+  readonly calls: Required<Pick<PeerCallHandlers, 'readHealth'>> = {
+    readHealth: async ({ nodeIds }) => ({
+      $case: 'memberHealth',
+      value: MemberHealth.encode(await this.#own(nodeIds)).finish(),
+    }),
+  };
+  readonly #parts: NodeParts;
+  readonly #config: Config;
+  readonly #snapshot: () => NodeSnapshot;
+  readonly #disk: DiskUsage;
+  readonly #startedMs: number;
+
+  constructor(parts: NodeParts, config: Config, snapshot: () => NodeSnapshot) {
+    this.#parts = parts;
+    this.#config = config;
+    this.#snapshot = snapshot;
+    this.#disk = new DiskUsage(parts, config.storage.engine === 'memory' ? undefined : config.storage.path);
+    this.#startedMs = parts.env.clock.monotonicMs();
+  }
+
+  memberIds(): readonly NodeId[] {
+    return this.#parts.layout.members.map(({ id }) => id);
+  }
+
+  async of(member: NodeId, asked: readonly string[], timeoutMs: number): Promise<MemberHealth> {
+    if (member === this.#config.node) return await this.#own(asked);
+    const { peers } = this.#parts;
+    if (!peers.isUp(member)) {
+      const { reason } = viewOfNode(this.#parts, this.#config, member);
+      return healthError(member, status.UNAVAILABLE, `${member} is down or unreachable: ${reason}`);
+    }
+    const outcome = await request(peers.link(member), 'readHealth', { nodeIds: [...asked] }, { timeoutMs });
+    return outcome.kind === 'reply'
+      ? MemberHealth.decode(outcome.value)
+      : failedHealth(member, outcome, timeoutMs);
+  }
+
+  async #own(asked: readonly string[]): Promise<MemberHealth> {
+    const disk = await this.#disk.read();
+    const { env, metrics, hotSpots, startedAtMicros } = this.#parts;
+    const { gauges, alarms } = this.#snapshot();
+    const nowMs = env.clock.monotonicMs();
+    return {
+      nodeId: this.#config.node,
+      error: undefined,
+      startTime: timestampOf(startedAtMicros),
+      uptime: durationOfMs(Math.floor(nowMs - this.#startedMs)),
+      gauges: wholeGauges(gauges),
+      alarms: alarms.map(({ problem, remedy, peer = '' }) => ({ problem, remedy, peerId: peer })),
+      peers: this.#peerViews(asked, nowMs),
+      counters: countersOf(this.#parts),
+      latency: metrics.clientOperations.latency.buckets().map(({ bound, count }) => ({
+        upperBound: bound === undefined ? undefined : durationOfMs(bound * 1000),
+        count,
+      })),
+      hotSpots: hotSpotsResponse(hotSpots, { limit: 0 }, nowMs),
+      ...disk,
+    };
+  }
+
+  #peerViews(asked: readonly string[], nowMs: number): PeerView[] {
+    const { layout, store, replay, antiEntropy } = this.#parts;
+    const syncedAtMs = new Map(antiEntropy.rounds().map(({ peer, equalAtMs }) => [peer, equalAtMs]));
+    const others = asked.filter((id) => id !== this.#config.node && layout.isMember(id)) as NodeId[];
+    return others.map((nodeId) => {
+      const { state, phi } = viewOfNode(this.#parts, this.#config, nodeId);
+      const atMs = syncedAtMs.get(nodeId);
+      return {
+        nodeId,
+        state: nodeStateMessage(state),
+        phi,
+        hints: store.hints.targets().get(nodeId)?.count ?? 0,
+        lastSyncAgo: atMs === undefined ? undefined : durationOfMs(Math.floor(nowMs - atMs)),
+        hintsStored: store.hints.kept.get(nodeId) ?? 0,
+        hintsReplayed: replay.deliveredTo.get(nodeId) ?? 0,
+      };
+    });
+  }
+}
+
+function countersOf({ metrics, store, replay, antiEntropy }: NodeParts): MemberCounters {
+  const { reads, writes, errors, readsWithSiblings } = metrics.clientOperations;
+  return {
+    reads,
+    writes,
+    errors,
+    readsWithSiblings,
+    hintsStored: sumOf(store.hints.kept),
+    hintsReplayed: sumOf(replay.deliveredTo),
+    readRepairs: metrics.readRepairs.total,
+    antiEntropyRepairs: antiEntropy.counters.keysRepaired,
+  };
+}
+
+function sumOf(counts: ReadonlyMap<NodeId, number>): number {
+  return [...counts.values()].reduce((sum, count) => sum + count, 0);
+}
+
+function failedHealth(member: NodeId, failure: RequestFailure, timeoutMs: number): MemberHealth {
+  if (failure.kind === 'timed-out')
+    return healthError(
+      member,
+      status.DEADLINE_EXCEEDED,
+      `${member} did not respond within ${Math.round(timeoutMs)} ms`,
+    );
+  if (failure.kind !== 'error')
+    return healthError(member, status.UNAVAILABLE, `the request to ${member} failed (${failure.reason})`);
+  // The request has nothing to validate, so only a release without this call rejects it as invalid.
+  if (failure.error.kind === ReplicaError_Kind.KIND_INVALID) {
+    const message = `${member} runs an earlier release that can't report its health: upgrade ${member}`;
+    return healthError(member, status.UNIMPLEMENTED, message);
+  }
+  return healthError(
+    member,
+    status.UNAVAILABLE,
+    `${member} could not report its health: ${failure.error.message}`,
+  );
+}

@@ -1,0 +1,150 @@
+/** Collects the problems that a node reports in `kindred status` and in the console. */
+
+import type { NodeView } from '../api/admin/topology-service.ts';
+import type { Config } from '../config/config.ts';
+import { type Alarm, sentenceOf } from '../core/alarm.ts';
+import type { NodeId } from '../core/identity.ts';
+import { membershipAlarms } from './membership-alarms.ts';
+import type { NodeParts } from './wiring/wiring.ts';
+
+/** An alarm is raised when hints use more than this fraction of their limit. */
+const hintShareAlarming = 0.8;
+/**
+ * Anti-entropy should succeed with every live peer in each interval. An alarm is raised after this many intervals without success,
+ * but no sooner than after one minute.
+ */
+const intervalsAlarming = 10;
+const exchangeMsAlarming = 60_000;
+
+export function alarmsOf(
+  parts: NodeParts,
+  config: Config,
+  unreadyReason: string | undefined,
+  viewOf: (node: NodeId) => NodeView,
+): readonly Alarm[] {
+  return [
+    ...(unreadyReason === undefined ? [] : [unreadyAlarm(parts, unreadyReason)]),
+    ...peerAlarms(parts, config, viewOf),
+    ...storeAlarms(parts, config),
+    ...(parts.security?.certificates.alarms ?? []),
+    ...(parts.access.jwt?.keys.alarms ?? []),
+    ...exchangeAlarms(parts, config),
+    ...membershipAlarms(parts),
+  ];
+}
+
+function unreadyAlarm({ store }: NodeParts, summary: string): Alarm {
+  const alarm = { summary, problem: sentenceOf(summary) };
+  if (store.failure !== undefined) {
+    return {
+      ...alarm,
+      remedy:
+        "Check the node's log. Free some space if the disk is full, or else start the node with an empty data directory on a working disk.",
+    };
+  }
+  // `unreadyReason` starts with a number only if partitions lack a quorum.
+  if (/^\d/.test(summary)) {
+    return {
+      ...alarm,
+      remedy:
+        "Start those nodes or restore the network to them, and don't restart the other nodes. Until then, QUORUM requests for those partitions fail on this node.",
+    };
+  }
+  return {
+    ...alarm,
+    remedy: "This is normal while a node starts or stops. If it lasts, check the node's log.",
+  };
+}
+
+function peerAlarms(
+  { peers }: NodeParts,
+  config: Config,
+  viewOf: (node: NodeId) => NodeView,
+): readonly Alarm[] {
+  const alarms: Alarm[] = [];
+  for (const { node: peer, clockOffsetMicros } of peers.liveness.view()) {
+    const { state, reason } = viewOf(peer as NodeId);
+    const status = { peer, summary: `${peer} is ${state}: ${reason}` };
+    if (state === 'suspect') {
+      alarms.push({
+        ...status,
+        problem: `${peer} may be down: ${reason}.`,
+        remedy: `If this lasts more than a few seconds, check the load on ${peer} and the network between the nodes.`,
+      });
+    } else if (state !== 'up') {
+      alarms.push({
+        ...status,
+        problem: `${peer} is down or unreachable: ${reason}.`,
+        remedy: `Start ${peer} or restore the network to it, and it will catch up automatically. If it is permanently gone, replace it or remove it from the cluster.`,
+      });
+    }
+    const aheadMs = Math.abs(clockOffsetMicros ?? 0) / 1000;
+    if (aheadMs > config.clock.aheadMsMax) {
+      alarms.push({
+        peer,
+        summary: `the clock of ${peer} differs from this node's by ${Math.round(aheadMs)} ms: synchronize both with NTP`,
+        problem: `The clocks of ${config.node} and ${peer} differ by ${Math.round(aheadMs)} ms.`,
+        remedy: 'Synchronize both clocks with NTP.',
+      });
+    }
+  }
+  return alarms;
+}
+
+function storeAlarms({ store, tombstones }: NodeParts, config: Config): readonly Alarm[] {
+  const alarms: Alarm[] = [];
+  const { corruptRecords } = store.records;
+  if (corruptRecords > 0) {
+    alarms.push({
+      summary: `${corruptRecords} corrupt records are waiting to be repaired from other replicas: check this node's disk`,
+      problem: `This node has ${counted(corruptRecords, 'corrupt record')}.`,
+      remedy:
+        'Keep the other replicas up, so that Kindred can repair the data automatically. If more records become corrupt, replace the disk.',
+    });
+  }
+  const hintShare = store.hints.bytes / Math.max(1, config.hints.bytesMax);
+  if (hintShare > hintShareAlarming) {
+    const percent = Math.round(100 * hintShare);
+    alarms.push({
+      summary: `hints use ${percent}% of hints.bytes_max: beyond that limit, they are dropped and anti-entropy must repair the writes`,
+      problem: `Hints use ${percent}% of their space. When it is full, new hints are dropped and anti-entropy must repair the missed writes.`,
+      remedy: 'Bring back the nodes that the hints are for, or raise hints.bytes_max if the disk has room.',
+    });
+  }
+  const { overdue } = tombstones.collection.counters;
+  if (overdue > 0) {
+    alarms.push({
+      summary: `${overdue} tombstones are waiting for a replica that has not completed anti-entropy in twice tombstones.grace_ms: bring that replica back`,
+      problem: `This node can't garbage-collect ${counted(overdue, 'tombstone')}, because a replica has been out of sync for too long.`,
+      remedy: 'Start the missing node, with an empty disk if necessary, or replace it.',
+    });
+  }
+  return alarms;
+}
+
+function exchangeAlarms({ antiEntropy, peers, env }: NodeParts, config: Config): readonly Alarm[] {
+  if (!config.antiEntropy.enabled) return [];
+  const alarmingMs = Math.max(exchangeMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
+  const nowMs = env.clock.monotonicMs();
+  return antiEntropy.rounds().flatMap(({ peer, waitsSinceMs, lastOutcome }) => {
+    const upForMs = peers.liveness.viewOf(peer)?.sinceMs ?? 0;
+    const forMs = waitsSinceMs === undefined ? 0 : Math.min(upForMs, nowMs - waitsSinceMs);
+    // Don't raise an alarm for a peer that is unreachable or has just come back.
+    if (forMs <= alarmingMs) return [];
+    if (!antiEntropy.pairs().some((pair) => pair.peer === peer)) return [];
+    const last =
+      lastOutcome === undefined ? 'no exchange has started' : `the last exchange ended as ${lastOutcome}`;
+    const minutes = Math.round(forMs / 60_000);
+    const duration = counted(minutes, 'minute');
+    return {
+      peer,
+      summary: `anti-entropy with ${peer} has not succeeded for ${minutes} minutes: ${last}`,
+      problem: `Anti-entropy with ${peer} has not succeeded for ${duration}: ${last}.`,
+      remedy: `This is normal while a node catches up. Otherwise, search the logs of ${config.node} and ${peer} for "anti-entropy with".`,
+    };
+  });
+}
+
+function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
