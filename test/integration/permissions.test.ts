@@ -57,6 +57,7 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   'TopologyService/GetPlacement': ['any', { bucket: '' }],
   'DiagnosticService/InspectKey': ['inspect', { key }],
   'DiagnosticService/GetNodeStatus': ['inspect'],
+  'DiagnosticService/GetClusterHealth': ['inspect'],
   'DiagnosticService/GetHotSpots': ['inspect'],
   'DiagnosticService/MeasureDivergence': ['inspect', { sampleKeys: 1 }],
   'OperationService/StartRepair': ['operate', { bucket: 'default', dryRun: true }],
