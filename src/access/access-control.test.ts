@@ -108,6 +108,25 @@ test('applies policy changes and token expiry to an existing caller', () => {
   expect(mayRead()).toBeUndefined();
 });
 
+test('reports the grants that apply to a caller', () => {
+  const world = new World();
+  const carts = { verbs: ['read'], bucket: 'carts', prefix: 'eu/' } as const;
+  const everything = [
+    expect.objectContaining({ bucket: '*', verbs: expect.arrayContaining(['administer']) }),
+  ];
+  const policy = {
+    ...enforced,
+    roles: [{ name: 'reader', grants: [carts] }],
+    identities: [identity('alice', { roles: ['reader'] })],
+  };
+  world.policy = policy;
+  expect(world.caller(bearer(alice.text)).grants()).toEqual([carts]);
+  expect(world.caller({}).grants()).toEqual([]);
+  expect(world.caller({ address: '127.0.0.1' }, true).grants()).toEqual(everything);
+  world.policy = { ...policy, mode: 'report' };
+  expect(world.caller({}).grants()).toEqual(everything);
+});
+
 test('unauthenticated callers have the roles of "anonymous"', () => {
   const world = new World();
   world.policy = { ...enforced, identities: [identity('anonymous')] };

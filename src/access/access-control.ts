@@ -1,6 +1,12 @@
 /** Enforces the cluster map's access policy and reports violations. */
 
-import type { AccessMode, AccessPolicy, Quota } from '../core/access/access-policy.ts';
+import {
+  type AccessMode,
+  type AccessPolicy,
+  adminRole,
+  type Grant,
+  type Quota,
+} from '../core/access/access-policy.ts';
 import { AccessTable } from '../core/access/access-table.ts';
 import type { CallerDescription, CallerRights, PresentedCredentials } from '../core/access/caller-rights.ts';
 import {
@@ -170,6 +176,13 @@ class PresentedCaller implements CallerRights {
     const { mode } = table;
     if (known.kind === 'unknown') return { identity: '', roles: [], mode, problem: known.problem };
     return { identity: known.identity, roles: table.rolesOf(known.identity), mode, problem: '' };
+  }
+
+  grants(): readonly Grant[] {
+    const table = this.#enforcedTable();
+    if (table?.mode !== 'enforce') return adminRole.grants;
+    const known = this.#identify(table);
+    return known.kind === 'known' ? known.rights.grants : [];
   }
 
   /** Returns undefined if the caller is unrestricted. */

@@ -17,6 +17,7 @@ let mayRead = false;
 const asked: unknown[] = [];
 const rights: CallerRights = {
   objection: () => undefined,
+  grants: () => [],
   refusal(verb, target) {
     asked.push([verb, target]);
     return undefined;

@@ -80,7 +80,8 @@ export function accessService({ clock, administration, layout }: AccessDependenc
       },
       async whoAmI(_request, { rights }) {
         const { identity, roles, mode, problem } = rights?.describe() ?? nobody;
-        return { identity, roles: [...roles], mode: modes[mode], problem };
+        const grants = (rights?.grants() ?? adminRole.grants).map(grantMessage);
+        return { identity, roles: [...roles], mode: modes[mode], problem, grants };
       },
     },
     { getAccess: onCluster('administer'), changeAccess: onCluster('administer'), whoAmI: 'none' },

@@ -21,6 +21,7 @@ let mayRead = true;
 const denied = { kind: 'permission-denied', identity: 'writer', permission: 'read:agreed' } as const;
 const rights: CallerRights = {
   objection: () => undefined,
+  grants: () => [],
   refusal: (verb) => (verb === 'read' && !mayRead ? denied : undefined),
   allows: (verb) => verb !== 'read' || mayRead,
   holds: () => true,

@@ -2,7 +2,7 @@
 
 import type { Failure } from '../coordinator/failure.ts';
 import type { Caller } from '../tls/caller.ts';
-import type { AccessMode, AccessPolicy } from './access-policy.ts';
+import type { AccessMode, AccessPolicy, Grant } from './access-policy.ts';
 import type { Target, Verb } from './permission.ts';
 
 export interface PresentedCredentials {
@@ -35,6 +35,8 @@ export interface CallerRights {
   /** Returns true if the caller could still change permissions under the policy `next`. */
   keepsAdministering(next: AccessPolicy): boolean;
   describe(): CallerDescription;
+  /** Returns the grants that determine the result of `allows`. */
+  grants(): readonly Grant[];
 }
 
 export interface CallerDescription {

@@ -21,6 +21,10 @@ export class Rights {
     if (target.bucket !== undefined) return isAnyFor(this.#grants.get(target.bucket), verb, target);
     return [...this.#grants.values()].some((grants) => isAnyFor(grants, verb, target));
   }
+
+  get grants(): readonly Grant[] {
+    return [...this.#grants.values()].flat();
+  }
 }
 
 function isAnyFor(grants: readonly Grant[] | undefined, verb: Verb | 'any', target: Target): boolean {

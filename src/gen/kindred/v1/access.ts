@@ -332,6 +332,11 @@ export interface WhoAmIResponse {
   mode: AccessMode;
   /** Why the caller was not recognized. It is empty if the caller was recognized. */
   problem: string;
+  /**
+   * What the caller may do. If permissions are not enforced for this caller, the list has one grant that allows
+   * everything.
+   */
+  grants: Grant[];
 }
 
 function createBaseGrant(): Grant {
@@ -1663,7 +1668,7 @@ export const WhoAmIRequest: MessageFns<WhoAmIRequest> = {
 };
 
 function createBaseWhoAmIResponse(): WhoAmIResponse {
-  return { identity: "", roles: [], mode: 0, problem: "" };
+  return { identity: "", roles: [], mode: 0, problem: "", grants: [] };
 }
 
 export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
@@ -1679,6 +1684,9 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
     }
     if (message.problem !== "") {
       writer.uint32(34).string(message.problem);
+    }
+    for (const v of message.grants) {
+      Grant.encode(v!, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -1728,6 +1736,14 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
             message.problem = reader.string();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.grants.push(Grant.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1746,6 +1762,7 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
       roles: globalThis.Array.isArray(object?.roles) ? object.roles.map((e: any) => globalThis.String(e)) : [],
       mode: isSet(object.mode) ? accessModeFromJSON(object.mode) : 0,
       problem: isSet(object.problem) ? globalThis.String(object.problem) : "",
+      grants: globalThis.Array.isArray(object?.grants) ? object.grants.map((e: any) => Grant.fromJSON(e)) : [],
     };
   },
 
@@ -1763,6 +1780,9 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
     if (message.problem !== "") {
       obj.problem = message.problem;
     }
+    if (message.grants?.length) {
+      obj.grants = message.grants.map((e) => Grant.toJSON(e));
+    }
     return obj;
   },
 
@@ -1775,6 +1795,7 @@ export const WhoAmIResponse: MessageFns<WhoAmIResponse> = {
     message.roles = object.roles?.map((e) => e) || [];
     message.mode = object.mode ?? 0;
     message.problem = object.problem ?? "";
+    message.grants = object.grants?.map((e) => Grant.fromPartial(e)) || [];
     return message;
   },
 };
