@@ -53,7 +53,7 @@ const config: ViteUserConfig = {
     reporters: ['default'],
     coverage: { provider: 'v8', include: ['src/**/*.ts'], exclude: ['src/gen/**', 'src/**/*.test.ts'] },
     projects: [
-      project('unit', '{src,tools,bench,test/survival}/**/*.test.ts'),
+      project('unit', '{src,console/src,tools,bench,test/survival}/**/*.test.ts'),
       // Invariants of the core, checked against random histories.
       project('property', 'test/property/**/*.test.ts'),
       // Short runs of the randomized models. `npm run model` runs them at full size.
@@ -68,6 +68,8 @@ const config: ViteUserConfig = {
       withNodes('deploy', 'test/deploy/**/*.test.ts'),
       // Real processes, real disks, real sockets.
       withNodes('integration', 'test/integration/**/*.test.ts'),
+      // The web console, in Chromium against real nodes.
+      withNodes('console', 'test/console/**/*.test.ts'),
       // The TypeScript client, against scripted nodes and a real cluster.
       withNodes('client', 'clients/typescript/test/**/*.test.ts'),
       // Every client whose language is installed, one at a time against the same real cluster.

@@ -35,6 +35,7 @@ const steps: readonly Step[] = [
   { name: 'type annotations', run: checkAnnotations },
   { name: 'types of core', run: command('tsc', '-p', 'src/core') },
   { name: 'types of client', run: command('tsc', '-p', 'clients/typescript') },
+  { name: 'types of console', run: command('tsc', '-p', 'console', '--isolatedDeclarations') },
   { name: 'types of example', run: command('tsc', '-p', 'examples/shop') },
   // The published client supports older versions of Node than the server.
   {

@@ -1,14 +1,16 @@
 /**
  * Compiles the sources into `dist` when npm packages this folder. npm runs this file as "prepack" for `npm pack`, and as "prepare"
- * for an install from git. A checkout runs from source, so `npm ci` builds nothing there.
+ * for an install from git. A checkout runs from source, so `npm ci` builds only the web console there.
  *
  * `npx kindred` also runs "prepare". If that fails before `npm ci` has finished, npm permanently caches a broken copy. So
  * package.json runs this file only after the last file that npm writes exists.
  */
 
+import { existsSync } from 'node:fs';
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { buildConsole } from './build-console.ts';
 
 const root = join(import.meta.dirname, '..');
 
@@ -46,3 +48,5 @@ async function compile(): Promise<void> {
 
 const isGitInstall = process.env['INIT_CWD'] !== undefined && !process.env['INIT_CWD'].startsWith(root);
 if (process.env['npm_lifecycle_event'] === 'prepack' || isGitInstall) await compile();
+// An install without dev dependencies can't build the console. A node that lacks the console explains how to build it.
+if (existsSync(join(root, 'node_modules/vite'))) await buildConsole();

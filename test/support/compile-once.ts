@@ -4,10 +4,11 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { build } from 'rolldown';
 import type { TestProject } from 'vitest/node';
+import { buildConsole } from '../../tools/build-console.ts';
 import { root } from '../../tools/command.ts';
 import { programVariable } from './clusters/program.ts';
 import { RealCluster } from './clusters/real-cluster.ts';
@@ -38,7 +39,9 @@ async function compile(): Promise<void> {
   });
   for (const file of output)
     install(join('dist', file.fileName), file.type === 'chunk' ? file.code : file.source);
-  for (const name of ['package.json', 'bin/kindred.js']) install(name, readFileSync(join(root, name)));
+  await buildConsole();
+  for (const name of globSync(['package.json', 'bin/kindred.js', 'console/dist/**/*.*'], { cwd: root }))
+    install(name, readFileSync(join(root, name)));
   await fillCompileCache();
 }
 

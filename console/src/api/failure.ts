@@ -1,0 +1,29 @@
+/** Converts the errors of API calls to a form that the pages can show. */
+
+import { Code, ConnectError } from '@connectrpc/connect';
+import { type ErrorDetail, ErrorDetailSchema } from '../gen/kindred/v1/types_pb.ts';
+
+export interface Failure {
+  readonly code: Code;
+  /** A complete sentence. */
+  readonly message: string;
+  /** Undefined if no node responded. A write that failed without a detail has an unknown outcome. */
+  readonly detail: ErrorDetail | undefined;
+}
+
+export function failureOf(thrown: unknown): Failure {
+  const error = ConnectError.from(thrown);
+  const [detail] = error.findDetails(ErrorDetailSchema);
+  // fetch rejects with a TypeError if the network fails.
+  if (error.cause instanceof TypeError && /fetch|network|load failed/i.test(error.rawMessage)) {
+    const message = 'The node that serves this console is not responding.';
+    return { code: Code.Unavailable, message, detail };
+  }
+  return { code: error.code, message: sentence(error.rawMessage), detail };
+}
+
+/** Adds a period, and capitalizes the first word unless it is a name such as `n1` or `ttl_ms`. */
+export function sentence(text: string): string {
+  const capitalized = text.replace(/^[a-z](?=[a-z]*[ ,])/, (letter) => letter.toUpperCase());
+  return /[.!?]$/.test(capitalized) ? capitalized : `${capitalized}.`;
+}

@@ -1,0 +1,55 @@
+/** The queries that several pages share. */
+
+import { type UseQueryResult, useQuery } from '@tanstack/react-query';
+import type { Bucket } from '../gen/kindred/v1/bucket_pb.ts';
+import type { GetClusterHealthResponse } from '../gen/kindred/v1/diagnostic_pb.ts';
+import type { GetPlacementResponse, Topology } from '../gen/kindred/v1/topology_pb.ts';
+import { buckets, diagnostics, topology } from './clients.ts';
+
+/** A paused node accepts connections but never responds, so every query needs a timeout. */
+export const timeoutMs = 5000;
+
+export function useTopology(): UseQueryResult<Topology> {
+  return useQuery({
+    queryKey: ['topology'],
+    queryFn: async ({ signal }) =>
+      (await topology.getTopology({}, { signal, timeoutMs })).topology as Topology,
+    refetchInterval: 2000,
+  });
+}
+
+/** Requires the `inspect` permission on the cluster. */
+export function useHealth(): UseQueryResult<GetClusterHealthResponse> {
+  return useQuery({
+    queryKey: ['health'],
+    queryFn: ({ signal }) => diagnostics.getClusterHealth({}, { signal, timeoutMs }),
+    refetchInterval: 1000,
+  });
+}
+
+/** Returns the bucket's placement table, and fetches it again whenever the cluster map changes. */
+export function usePlacement(bucket: string): UseQueryResult<GetPlacementResponse> {
+  const epoch = useTopology().data?.epoch;
+  return useQuery({
+    queryKey: ['placement', bucket, String(epoch)],
+    queryFn: ({ signal }) => topology.getPlacement({ bucket }, { signal, timeoutMs }),
+    placeholderData: (previous) => previous,
+  });
+}
+
+export function useBuckets(): UseQueryResult<readonly Bucket[]> {
+  return useQuery({
+    queryKey: ['buckets'],
+    async queryFn({ signal }) {
+      const all: Bucket[] = [];
+      let pageToken = '';
+      do {
+        const page = await buckets.listBuckets({ pageToken }, { signal, timeoutMs });
+        all.push(...page.buckets);
+        pageToken = page.nextPageToken;
+      } while (pageToken !== '');
+      return all;
+    },
+    refetchInterval: 10_000,
+  });
+}

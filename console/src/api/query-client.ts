@@ -1,0 +1,24 @@
+import { Code } from '@connectrpc/connect';
+import { QueryCache, QueryClient } from '@tanstack/react-query';
+import { failureOf } from './failure.ts';
+
+export const sessionKey: readonly string[] = ['session'];
+
+/** TanStack Query stops polling while the tab is hidden. */
+export const queryClient: QueryClient = new QueryClient({
+  defaultOptions: {
+    // A cluster on localhost is reachable even if the browser considers itself offline.
+    queries: { retry: false, networkMode: 'always' },
+    mutations: { networkMode: 'always' },
+  },
+  queryCache: new QueryCache({
+    onError(error, query) {
+      const { code } = failureOf(error);
+      const isAccessError = code === Code.Unauthenticated || code === Code.PermissionDenied;
+      // The token may have expired, or its permissions may have changed.
+      if (isAccessError && query.queryKey[0] !== sessionKey[0]) {
+        void queryClient.invalidateQueries({ queryKey: sessionKey });
+      }
+    },
+  }),
+});

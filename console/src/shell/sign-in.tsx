@@ -1,0 +1,69 @@
+import { useMutation } from '@tanstack/react-query';
+import { type ReactElement, useState } from 'react';
+import { access } from '../api/clients.ts';
+import { failureOf, sentence } from '../api/failure.ts';
+import { timeoutMs } from '../api/queries.ts';
+import { storedToken, storeToken } from '../api/token.ts';
+import { Button } from '../ui/button.tsx';
+import { Field } from '../ui/field.tsx';
+import { Notice } from '../ui/states.tsx';
+import { Brand } from './brand.tsx';
+
+interface SignInProps {
+  /** Why the cluster doesn't accept the current credentials. */
+  readonly problem?: string;
+  onCancel?(): void;
+}
+
+export function SignIn({ problem, onCancel }: SignInProps): ReactElement {
+  const [token, setToken] = useState('');
+  const attempt = useMutation({ mutationFn: signIn });
+  const storedTokenProblem = storedToken() === undefined ? undefined : problem;
+  const error = attempt.isError ? failureOf(attempt.error).message : storedTokenProblem;
+  return (
+    <main className="sign-in">
+      <title>Sign in · Kindred</title>
+      <form
+        className="card stack"
+        onSubmit={(event) => {
+          event.preventDefault();
+          attempt.mutate(token.trim());
+        }}
+      >
+        <Brand />
+        <h1>Sign in</h1>
+        <Field
+          label="Access token"
+          hint={
+            <>
+              To create a token, run <code>kindred token create NAME</code>. The console keeps it until you
+              close this tab.
+            </>
+          }
+        >
+          <input
+            type="password"
+            autoComplete="off"
+            required
+            onChange={(event) => setToken(event.target.value)}
+          />
+        </Field>
+        {error !== undefined && <Notice tone="danger">{sentence(error)}</Notice>}
+        <Button type="submit" variant="primary" disabled={attempt.isPending}>
+          Sign in
+        </Button>
+        {onCancel !== undefined && <Button onClick={onCancel}>Cancel</Button>}
+      </form>
+    </main>
+  );
+}
+
+async function signIn(token: string): Promise<void> {
+  if (!/^[\x21-\x7e]+$/.test(token)) throw new Error('a token has no spaces or special characters');
+  const headers = { authorization: `Bearer ${token}` };
+  const { problem } = await access.whoAmI({}, { headers, timeoutMs });
+  if (problem !== '') throw new Error(problem);
+  storeToken(token);
+  // Reload the page, so that no data of the previous identity stays in memory.
+  location.reload();
+}

@@ -1,0 +1,64 @@
+/** Drives the console in Chromium. A tab records every browser console error, so that tests can require that there are none. */
+
+import { existsSync } from 'node:fs';
+import { AxeBuilder } from '@axe-core/playwright';
+import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
+
+const executablePath = process.env['CHROMIUM'] ?? '/usr/bin/chromium';
+
+/** The flags that make a node serve the console. */
+export const consoleFlags: readonly string[] = ['--set', 'http.api=true', '--set', 'http.console=true'];
+
+export async function launchBrowser(): Promise<Browser> {
+  if (!existsSync(executablePath)) {
+    throw new Error(`${executablePath} doesn't exist: install Chromium, or set CHROMIUM to its path`);
+  }
+  return await chromium.launch({ executablePath });
+}
+
+export interface Tab extends AsyncDisposable {
+  readonly page: Page;
+  /** The errors in the browser's console, including uncaught exceptions and violations of the content security policy. */
+  readonly errors: string[];
+  /** Returns the serious and critical accessibility violations in both themes. */
+  violations(): Promise<string[]>;
+}
+
+export async function openTab(
+  browser: Browser,
+  url: string,
+  options: BrowserContextOptions = {},
+): Promise<Tab> {
+  const context = await browser.newContext({
+    viewport: { width: 1280, height: 800 },
+    reducedMotion: 'reduce',
+    ...options,
+  });
+  // This timeout only catches hangs. A busy machine can be ten times slower than an idle one.
+  context.setDefaultTimeout(90_000);
+  const page = await context.newPage();
+  const errors: string[] = [];
+  page.on('console', (message) => {
+    if (message.type() === 'error') errors.push(`${message.text()} (${message.location().url})`);
+  });
+  page.on('pageerror', (error) => errors.push(String(error.stack)));
+  await page.goto(url);
+  return { page, errors, violations: () => violationsOf(page), [Symbol.asyncDispose]: () => context.close() };
+}
+
+async function violationsOf(page: Page): Promise<string[]> {
+  const found: string[] = [];
+  for (const colorScheme of ['dark', 'light'] as const) {
+    await page.emulateMedia({ colorScheme });
+    const axe = new AxeBuilder({ page }).setLegacyMode();
+    // Only the colors differ between the themes.
+    const { violations } = await (colorScheme === 'dark' ? axe.withRules('color-contrast') : axe).analyze();
+    for (const { id, impact, nodes } of violations) {
+      if (impact !== 'serious' && impact !== 'critical') continue;
+      found.push(
+        ...nodes.map(({ html, failureSummary }) => `${id} (${colorScheme}): ${html} ${failureSummary}`),
+      );
+    }
+  }
+  return found;
+}
