@@ -269,6 +269,8 @@ test('InspectKey returns each replica and their merged state', async () => {
   ]);
   expect(response.replicas[0]).toMatchObject({ storedBytes: 77, damaged: false, error: undefined });
   expect(response.replicas[0]?.contextText).toBe('{00000000000001:1:1, 00000000000002:1:1}');
+  expect(response.replicas.map(({ clock }) => clock?.entries.length)).toEqual([2, 1, undefined]);
+  expect(response.replicas.map(({ replicaId: id }) => `n${id}`)).toEqual([first, second, third]);
   expect(response.replicas[2]?.error).toMatchObject({ code: 14, message: 'no route' });
   expect(JSON.stringify(response.merged)).not.toContain(JSON.stringify([...Buffer.from('secret')]));
   const body = response.merged[0]?.body;

@@ -50,6 +50,8 @@ export interface DiagnosticDependencies {
   readonly health: HealthSource;
   readonly sampledStore: SampledStore;
   readonly hotSpots: HotSpots;
+  /** Returns undefined if this node doesn't know the member's replica ID. */
+  readonly replicaIdOf: (node: NodeId) => number | undefined;
 }
 
 const sampleKeysDefault = 1_000;
@@ -78,6 +80,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
             nodeId: view.node,
             home: placement.isReplica(partition, view.node),
             state: nodeStateMessage(topology.viewOf(view.node).state),
+            replicaId: dependencies.replicaIdOf(view.node),
             ...viewMessage(view.response, nowMicros, shown),
           })),
           merged: merged === undefined ? [] : versionsOf(merged, nowMicros, shown),
@@ -146,13 +149,14 @@ function viewMessage(
   response: ReplicaView['response'],
   nowMicros: number,
   shown: ShownParts,
-): Pick<WireView, 'versions' | 'contextText' | 'storedBytes' | 'error' | 'damaged'> {
+): Pick<WireView, 'versions' | 'clock' | 'contextText' | 'storedBytes' | 'error' | 'damaged'> {
   const empty = { versions: [], contextText: '', storedBytes: 0, error: undefined, damaged: false };
   switch (response.kind) {
     case 'found':
       return {
         ...empty,
         versions: versionsOf(response.record, nowMicros, shown),
+        clock: { entries: response.record.clock.slice() },
         contextText: clockText(response.record.clock),
         storedBytes: response.bytes,
       };

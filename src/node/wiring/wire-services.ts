@@ -51,6 +51,8 @@ export function wireServices(
         health,
         sampledStore,
         hotSpots: parts.hotSpots,
+        replicaIdOf: (node) =>
+          node === config.node ? parts.store.identity.replicaId : parts.peers.link(node).peer?.replicaId,
       },
       config.limits,
     ),

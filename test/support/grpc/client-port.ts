@@ -154,6 +154,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
     }),
     health: { memberIds: () => [], of: async (nodeId) => MemberHealth.create({ nodeId }) },
     hotSpots: new HotSpots(0),
+    replicaIdOf: (node: string) => Number(node.slice(1)),
     sampledStore: { partitions: () => [], entries: async function* () {}, bucketOf: () => undefined },
   };
   const server = await startServer(
