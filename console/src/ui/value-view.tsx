@@ -1,0 +1,83 @@
+/** Shows a stored value, always as text. */
+
+import { type ReactElement, type ReactNode, useMemo, useState } from 'react';
+import type { Value, Version } from '../gen/kindred/v1/types_pb.ts';
+import { utf8Of } from '../text/bytes.ts';
+import { sizeText } from '../text/format.ts';
+import { hexDump, jsonProblem, looksBinary, prettyJson } from '../text/values.ts';
+import { Button, Segments } from './button.tsx';
+import { CrdtTree } from './crdt-tree.tsx';
+import './value-view.css';
+
+export function ValueView({ version }: { readonly version: Pick<Version, 'body'> }): ReactElement {
+  const { body } = version;
+  if (body.case === 'value') return <PlainValue value={body.value} />;
+  if (body.case === 'merged') return <CrdtTree value={body.value} />;
+  const text = body.case === 'deleted' ? 'This version is a deletion.' : 'The value is not included.';
+  return <p className="value-placeholder">{text}</p>;
+}
+
+type Format = 'JSON' | 'Text' | 'Hex';
+
+/** The number of characters that are shown at first. The hex view shows an eighth as many bytes. */
+const firstLimit = 16_384;
+
+function PlainValue({ value }: { readonly value: Value }): ReactElement {
+  const { data, contentType, metadata } = value;
+  const { text, json } = useMemo(() => {
+    const text = utf8Of(data);
+    return { text, json: text === undefined || jsonProblem(text) ? undefined : prettyJson(text) };
+  }, [data]);
+  const [chosen, setChosen] = useState<Format>();
+  const [limit, setLimit] = useState(firstLimit);
+  const formats: Format[] = ['Hex'];
+  if (text !== undefined) formats.unshift('Text');
+  if (json !== undefined) formats.unshift('JSON');
+  const preferred = text !== undefined && looksBinary(text) ? 'Hex' : (formats[0] as Format);
+  const format = chosen !== undefined && formats.includes(chosen) ? chosen : preferred;
+  const whole = (format === 'JSON' ? json : text) ?? '';
+  const shown = format === 'Hex' ? hexDump(data.subarray(0, limit / 8)) : whole.slice(0, limit);
+  const isTruncated = format === 'Hex' ? data.length > limit / 8 : whole.length > limit;
+  return (
+    <div className="value-view">
+      <div className="row">
+        <Segments label="View as" options={formats} value={format} onChange={setChosen} />
+        <span className="muted">{[contentType, sizeText(data.length)].filter(Boolean).join(' · ')}</span>
+      </div>
+      {data.length === 0 ? (
+        <p className="value-placeholder">The value is empty.</p>
+      ) : (
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to focus the value to scroll it
+        <pre tabIndex={0} data-format={format}>
+          {format === 'JSON' && limit === firstLimit ? highlighted(shown) : shown}
+        </pre>
+      )}
+      {isTruncated && (
+        <div className="row">
+          <span className="muted">Only the beginning of the value is shown.</span>
+          <Button small onClick={() => setLimit(8 * limit)}>
+            Show more
+          </Button>
+        </div>
+      )}
+      {Object.keys(metadata).length > 0 && (
+        <dl className="value-metadata" aria-label="Metadata">
+          {Object.entries(metadata).map(([name, entry]) => (
+            <div key={name}>
+              <dt>{name}</dt>
+              <dd>{entry}</dd>
+            </div>
+          ))}
+        </dl>
+      )}
+    </div>
+  );
+}
+
+/** Colors the names in indented JSON, each of which starts a line. */
+function highlighted(json: string): ReactNode[] {
+  return json.split(/(^ *"[^"\\\n]*(?:\\.[^"\\\n]*)*"(?=:))/m).map((part, index) =>
+    // biome-ignore lint/suspicious/noArrayIndexKey: the parts have no identity other than their position
+    index % 2 === 1 ? <span key={index}>{part}</span> : part,
+  );
+}
