@@ -95,3 +95,13 @@ test('count prints a number, and its progress on a terminal', async () => {
 test('a scan fails immediately if no node accepts it', async () => {
   expect((await run(['scan', '-e', '127.0.0.1:1'])).code).toBe(1);
 });
+
+test.each(['scan', 'count'])(
+  '%s --conflicts sets the filter, and keeps it in the resume command',
+  async (name) => {
+    node.responses.scan = () => [{ rows: [row('a')], resumeToken: bytes('xxx'), done: name === 'count' }];
+    const result = await run([name, '--conflicts', ...(name === 'scan' ? ['--limit', '1'] : [])]);
+    expect(node.asked.scans).toMatchObject([{ conflictsOnly: true }]);
+    expect(result.err.includes('--limit 1 --conflicts')).toBe(name === 'scan');
+  },
+);

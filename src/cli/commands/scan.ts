@@ -36,6 +36,7 @@ interface ScanFlags extends RangeFlags, StrengthFlags {
   readonly limit?: number;
   readonly reverse?: boolean;
   readonly groups?: boolean;
+  readonly conflicts?: boolean;
 }
 
 const noBytes = new Uint8Array(0);
@@ -62,6 +63,7 @@ export function addScanCommands(program: Command, context: CommandContext): void
         'end',
         'values',
         'reverse',
+        'conflicts',
       ]),
     )
     .action(clientAction(context, (run: CommandRun<ScanFlags>) => scan(run, 'scan')));
@@ -75,6 +77,7 @@ function addRangeOptions(command: Command): Command {
     .option('--prefix <prefix>', 'include only keys that start with this prefix')
     .option('--start <key>', 'first key of the range (inclusive)')
     .option('--end <key>', 'end of the range (exclusive)')
+    .option('--conflicts', 'include only keys that have siblings')
     .addOption(levelOption("consistency level of the read (default: the bucket's setting)", READ_LEVEL_NAMES))
     .addOption(replicasOption())
     .option('--resume <token>', 'continue from the resume token that the same command printed');
@@ -121,6 +124,7 @@ function requestOf(name: 'scan' | 'count', flags: ScanFlags): ScanRequest {
     resumeToken: parseBase64(flags.resume ?? '', '--resume'),
     limit: flags.limit ?? 0,
     reverse: flags.reverse === true,
+    conflictsOnly: flags.conflicts,
   });
 }
 
@@ -140,6 +144,7 @@ function resumeCommand(name: string, flags: ScanFlags, token: string): string {
     'values',
     'reverse',
     'groups',
+    'conflicts',
     'base64',
     'hex',
   );
