@@ -12,6 +12,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -357,6 +358,595 @@ func (x *GetNodeStatusResponse) GetAlarms() []string {
 	return nil
 }
 
+// A request for the health of the members.
+type GetClusterHealthRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
+	// 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
+	NodeIds       []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterHealthRequest) Reset() {
+	*x = GetClusterHealthRequest{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterHealthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterHealthRequest) ProtoMessage() {}
+
+func (x *GetClusterHealthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterHealthRequest.ProtoReflect.Descriptor instead.
+func (*GetClusterHealthRequest) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *GetClusterHealthRequest) GetNodeIds() []string {
+	if x != nil {
+		return x.NodeIds
+	}
+	return nil
+}
+
+// The health of the members.
+type GetClusterHealthResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the responding node.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// One entry for each member that was asked, sorted by ID.
+	Members       []*MemberHealth `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetClusterHealthResponse) Reset() {
+	*x = GetClusterHealthResponse{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetClusterHealthResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetClusterHealthResponse) ProtoMessage() {}
+
+func (x *GetClusterHealthResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetClusterHealthResponse.ProtoReflect.Descriptor instead.
+func (*GetClusterHealthResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetClusterHealthResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *GetClusterHealthResponse) GetMembers() []*MemberHealth {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// What one member reports about itself and the other members.
+type MemberHealth struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the member.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
+	// `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+	Error *ItemStatus `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	// When the member's process started. The counters restart at 0 whenever this value changes.
+	StartTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=start_time,json=startTime,proto3" json:"start_time,omitempty"`
+	// How long the member had been running when it took this sample. To compute a rate, divide the change in a counter
+	// by the change in this field.
+	Uptime *durationpb.Duration `protobuf:"bytes,4,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	// The same gauges as in `GetNodeStatusResponse`.
+	Gauges map[string]uint64 `protobuf:"bytes,5,rep,name=gauges,proto3" json:"gauges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The problems that need an operator's attention.
+	Alarms []*Alarm `protobuf:"bytes,6,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// How the member sees each of the other members that were asked.
+	Peers []*PeerView `protobuf:"bytes,7,rep,name=peers,proto3" json:"peers,omitempty"`
+	// What the member has done since it started.
+	Counters *MemberCounters `protobuf:"bytes,8,opt,name=counters,proto3" json:"counters,omitempty"`
+	// A histogram of the latency of the key operations that the member has coordinated, fastest bucket first.
+	Latency []*LatencyBucket `protobuf:"bytes,9,rep,name=latency,proto3" json:"latency,omitempty"`
+	// The busiest keys and callers on the member, as `GetHotSpots` reports them by default.
+	HotSpots *GetHotSpotsResponse `protobuf:"bytes,10,opt,name=hot_spots,json=hotSpots,proto3" json:"hot_spots,omitempty"`
+	// The size of the disk that holds the data directory. It is 0 for the memory engine.
+	DiskTotalBytes uint64 `protobuf:"varint,11,opt,name=disk_total_bytes,json=diskTotalBytes,proto3" json:"disk_total_bytes,omitempty"`
+	// The free space on that disk.
+	DiskFreeBytes uint64 `protobuf:"varint,12,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	// The approximate size of the stored data. The member measures it at most every ten seconds.
+	DataBytes     uint64 `protobuf:"varint,13,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberHealth) Reset() {
+	*x = MemberHealth{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberHealth) ProtoMessage() {}
+
+func (x *MemberHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberHealth.ProtoReflect.Descriptor instead.
+func (*MemberHealth) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MemberHealth) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *MemberHealth) GetError() *ItemStatus {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetStartTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StartTime
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetUptime() *durationpb.Duration {
+	if x != nil {
+		return x.Uptime
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetGauges() map[string]uint64 {
+	if x != nil {
+		return x.Gauges
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetAlarms() []*Alarm {
+	if x != nil {
+		return x.Alarms
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetPeers() []*PeerView {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetCounters() *MemberCounters {
+	if x != nil {
+		return x.Counters
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetLatency() []*LatencyBucket {
+	if x != nil {
+		return x.Latency
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetHotSpots() *GetHotSpotsResponse {
+	if x != nil {
+		return x.HotSpots
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetDiskTotalBytes() uint64 {
+	if x != nil {
+		return x.DiskTotalBytes
+	}
+	return 0
+}
+
+func (x *MemberHealth) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *MemberHealth) GetDataBytes() uint64 {
+	if x != nil {
+		return x.DataBytes
+	}
+	return 0
+}
+
+// A problem that needs an operator's attention.
+type Alarm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A description of the problem.
+	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	// What to do about the problem.
+	Remedy string `protobuf:"bytes,2,opt,name=remedy,proto3" json:"remedy,omitempty"`
+	// The ID of the member that the problem concerns, if that is not the reporting member.
+	PeerId        string `protobuf:"bytes,3,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Alarm) Reset() {
+	*x = Alarm{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Alarm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Alarm) ProtoMessage() {}
+
+func (x *Alarm) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
+func (*Alarm) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *Alarm) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Alarm) GetRemedy() string {
+	if x != nil {
+		return x.Remedy
+	}
+	return ""
+}
+
+func (x *Alarm) GetPeerId() string {
+	if x != nil {
+		return x.PeerId
+	}
+	return ""
+}
+
+// How one member sees another.
+type PeerView struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of the other member.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// The state of the other member.
+	State NodeState `protobuf:"varint,2,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
+	// The suspicion level of the phi accrual failure detector. It grows while heartbeats are overdue.
+	Phi float64 `protobuf:"fixed64,3,opt,name=phi,proto3" json:"phi,omitempty"`
+	// The number of hints that are waiting to be replayed to the other member.
+	Hints uint64 `protobuf:"varint,4,opt,name=hints,proto3" json:"hints,omitempty"`
+	// The time since the last successful anti-entropy exchange with the other member. It is unset if there has been
+	// none since the reporting member started.
+	LastSyncAgo *durationpb.Duration `protobuf:"bytes,5,opt,name=last_sync_ago,json=lastSyncAgo,proto3" json:"last_sync_ago,omitempty"`
+	// The number of hints that the reporting member has stored for the other member since it started. Writes to a key
+	// that already has a hint share that hint.
+	HintsStored uint64 `protobuf:"varint,6,opt,name=hints_stored,json=hintsStored,proto3" json:"hints_stored,omitempty"`
+	// The number of hints that the reporting member has replayed to the other member since it started.
+	HintsReplayed uint64 `protobuf:"varint,7,opt,name=hints_replayed,json=hintsReplayed,proto3" json:"hints_replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerView) Reset() {
+	*x = PeerView{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerView) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerView) ProtoMessage() {}
+
+func (x *PeerView) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerView.ProtoReflect.Descriptor instead.
+func (*PeerView) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PeerView) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *PeerView) GetState() NodeState {
+	if x != nil {
+		return x.State
+	}
+	return NodeState_NODE_STATE_UNSPECIFIED
+}
+
+func (x *PeerView) GetPhi() float64 {
+	if x != nil {
+		return x.Phi
+	}
+	return 0
+}
+
+func (x *PeerView) GetHints() uint64 {
+	if x != nil {
+		return x.Hints
+	}
+	return 0
+}
+
+func (x *PeerView) GetLastSyncAgo() *durationpb.Duration {
+	if x != nil {
+		return x.LastSyncAgo
+	}
+	return nil
+}
+
+func (x *PeerView) GetHintsStored() uint64 {
+	if x != nil {
+		return x.HintsStored
+	}
+	return 0
+}
+
+func (x *PeerView) GetHintsReplayed() uint64 {
+	if x != nil {
+		return x.HintsReplayed
+	}
+	return 0
+}
+
+// Totals since a member started. A key operation counts only on the member that received it from the client, even if
+// that member forwarded it.
+type MemberCounters struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of gets that the member has coordinated, including failed ones.
+	Reads uint64 `protobuf:"varint,1,opt,name=reads,proto3" json:"reads,omitempty"`
+	// The number of puts, deletes, touches and updates that the member has coordinated, including failed ones.
+	Writes uint64 `protobuf:"varint,2,opt,name=writes,proto3" json:"writes,omitempty"`
+	// The number of those reads and writes that failed for a reason other than an invalid request or a failed condition.
+	Errors uint64 `protobuf:"varint,3,opt,name=errors,proto3" json:"errors,omitempty"`
+	// The number of hints that the member has stored.
+	HintsStored uint64 `protobuf:"varint,4,opt,name=hints_stored,json=hintsStored,proto3" json:"hints_stored,omitempty"`
+	// The number of hints that the member has replayed.
+	HintsReplayed uint64 `protobuf:"varint,5,opt,name=hints_replayed,json=hintsReplayed,proto3" json:"hints_replayed,omitempty"`
+	// The number of reads on the member that found a stale replica and started a read repair.
+	ReadRepairs uint64 `protobuf:"varint,6,opt,name=read_repairs,json=readRepairs,proto3" json:"read_repairs,omitempty"`
+	// The number of keys that were repaired in the anti-entropy exchanges that the member started.
+	AntiEntropyRepairs uint64 `protobuf:"varint,7,opt,name=anti_entropy_repairs,json=antiEntropyRepairs,proto3" json:"anti_entropy_repairs,omitempty"`
+	// The number of gets that found siblings.
+	ReadsWithSiblings uint64 `protobuf:"varint,8,opt,name=reads_with_siblings,json=readsWithSiblings,proto3" json:"reads_with_siblings,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *MemberCounters) Reset() {
+	*x = MemberCounters{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberCounters) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberCounters) ProtoMessage() {}
+
+func (x *MemberCounters) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberCounters.ProtoReflect.Descriptor instead.
+func (*MemberCounters) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MemberCounters) GetReads() uint64 {
+	if x != nil {
+		return x.Reads
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetWrites() uint64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetHintsStored() uint64 {
+	if x != nil {
+		return x.HintsStored
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetHintsReplayed() uint64 {
+	if x != nil {
+		return x.HintsReplayed
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetReadRepairs() uint64 {
+	if x != nil {
+		return x.ReadRepairs
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetAntiEntropyRepairs() uint64 {
+	if x != nil {
+		return x.AntiEntropyRepairs
+	}
+	return 0
+}
+
+func (x *MemberCounters) GetReadsWithSiblings() uint64 {
+	if x != nil {
+		return x.ReadsWithSiblings
+	}
+	return 0
+}
+
+// One bucket of a latency histogram.
+type LatencyBucket struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The upper bound of the bucket. It is unset in the last bucket, which has no bound.
+	UpperBound *durationpb.Duration `protobuf:"bytes,1,opt,name=upper_bound,json=upperBound,proto3" json:"upper_bound,omitempty"`
+	// The number of operations that took at most `upper_bound`, including those in earlier buckets.
+	Count         uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LatencyBucket) Reset() {
+	*x = LatencyBucket{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LatencyBucket) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LatencyBucket) ProtoMessage() {}
+
+func (x *LatencyBucket) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LatencyBucket.ProtoReflect.Descriptor instead.
+func (*LatencyBucket) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *LatencyBucket) GetUpperBound() *durationpb.Duration {
+	if x != nil {
+		return x.UpperBound
+	}
+	return nil
+}
+
+func (x *LatencyBucket) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // A request for the busiest keys and callers.
 type GetHotSpotsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -368,7 +958,7 @@ type GetHotSpotsRequest struct {
 
 func (x *GetHotSpotsRequest) Reset() {
 	*x = GetHotSpotsRequest{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[5]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +970,7 @@ func (x *GetHotSpotsRequest) String() string {
 func (*GetHotSpotsRequest) ProtoMessage() {}
 
 func (x *GetHotSpotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[5]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +983,7 @@ func (x *GetHotSpotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHotSpotsRequest.ProtoReflect.Descriptor instead.
 func (*GetHotSpotsRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetHotSpotsRequest) GetLimit() uint32 {
@@ -422,7 +1012,7 @@ type GetHotSpotsResponse struct {
 
 func (x *GetHotSpotsResponse) Reset() {
 	*x = GetHotSpotsResponse{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[6]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -434,7 +1024,7 @@ func (x *GetHotSpotsResponse) String() string {
 func (*GetHotSpotsResponse) ProtoMessage() {}
 
 func (x *GetHotSpotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[6]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -447,7 +1037,7 @@ func (x *GetHotSpotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHotSpotsResponse.ProtoReflect.Descriptor instead.
 func (*GetHotSpotsResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetHotSpotsResponse) GetPeriod() *durationpb.Duration {
@@ -498,7 +1088,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[7]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -510,7 +1100,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[7]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -523,7 +1113,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *HotKey) GetKey() *Key {
@@ -553,7 +1143,7 @@ type HotCaller struct {
 
 func (x *HotCaller) Reset() {
 	*x = HotCaller{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -565,7 +1155,7 @@ func (x *HotCaller) String() string {
 func (*HotCaller) ProtoMessage() {}
 
 func (x *HotCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -578,7 +1168,7 @@ func (x *HotCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotCaller.ProtoReflect.Descriptor instead.
 func (*HotCaller) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HotCaller) GetName() string {
@@ -608,7 +1198,7 @@ type MeasureDivergenceRequest struct {
 
 func (x *MeasureDivergenceRequest) Reset() {
 	*x = MeasureDivergenceRequest{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +1210,7 @@ func (x *MeasureDivergenceRequest) String() string {
 func (*MeasureDivergenceRequest) ProtoMessage() {}
 
 func (x *MeasureDivergenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +1223,7 @@ func (x *MeasureDivergenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureDivergenceRequest.ProtoReflect.Descriptor instead.
 func (*MeasureDivergenceRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MeasureDivergenceRequest) GetBucket() string {
@@ -671,7 +1261,7 @@ type MeasureDivergenceResponse struct {
 
 func (x *MeasureDivergenceResponse) Reset() {
 	*x = MeasureDivergenceResponse{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +1273,7 @@ func (x *MeasureDivergenceResponse) String() string {
 func (*MeasureDivergenceResponse) ProtoMessage() {}
 
 func (x *MeasureDivergenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +1286,7 @@ func (x *MeasureDivergenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureDivergenceResponse.ProtoReflect.Descriptor instead.
 func (*MeasureDivergenceResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MeasureDivergenceResponse) GetSampled() uint32 {
@@ -739,7 +1329,7 @@ var File_kindred_v1_diagnostic_proto protoreflect.FileDescriptor
 const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\n" +
 	"\x1bkindred/v1/diagnostic.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x19kindred/v1/topology.proto\x1a\x16kindred/v1/types.proto\"Y\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19kindred/v1/topology.proto\x1a\x16kindred/v1/types.proto\"Y\n" +
 	"\x11InspectKeyRequest\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12!\n" +
 	"\finclude_data\x18\x02 \x01(\bR\vincludeData\"\x98\x01\n" +
@@ -763,7 +1353,57 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\x06alarms\x18\x03 \x03(\tR\x06alarms\x1a9\n" +
 	"\vGaugesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"*\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"4\n" +
+	"\x17GetClusterHealthRequest\x12\x19\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"g\n" +
+	"\x18GetClusterHealthResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x122\n" +
+	"\amembers\x18\x02 \x03(\v2\x18.kindred.v1.MemberHealthR\amembers\"\xaf\x05\n" +
+	"\fMemberHealth\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12,\n" +
+	"\x05error\x18\x02 \x01(\v2\x16.kindred.v1.ItemStatusR\x05error\x129\n" +
+	"\n" +
+	"start_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tstartTime\x121\n" +
+	"\x06uptime\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x12<\n" +
+	"\x06gauges\x18\x05 \x03(\v2$.kindred.v1.MemberHealth.GaugesEntryR\x06gauges\x12)\n" +
+	"\x06alarms\x18\x06 \x03(\v2\x11.kindred.v1.AlarmR\x06alarms\x12*\n" +
+	"\x05peers\x18\a \x03(\v2\x14.kindred.v1.PeerViewR\x05peers\x126\n" +
+	"\bcounters\x18\b \x01(\v2\x1a.kindred.v1.MemberCountersR\bcounters\x123\n" +
+	"\alatency\x18\t \x03(\v2\x19.kindred.v1.LatencyBucketR\alatency\x12<\n" +
+	"\thot_spots\x18\n" +
+	" \x01(\v2\x1f.kindred.v1.GetHotSpotsResponseR\bhotSpots\x12(\n" +
+	"\x10disk_total_bytes\x18\v \x01(\x04R\x0ediskTotalBytes\x12&\n" +
+	"\x0fdisk_free_bytes\x18\f \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
+	"\n" +
+	"data_bytes\x18\r \x01(\x04R\tdataBytes\x1a9\n" +
+	"\vGaugesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"R\n" +
+	"\x05Alarm\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x16\n" +
+	"\x06remedy\x18\x02 \x01(\tR\x06remedy\x12\x17\n" +
+	"\apeer_id\x18\x03 \x01(\tR\x06peerId\"\x81\x02\n" +
+	"\bPeerView\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12+\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x15.kindred.v1.NodeStateR\x05state\x12\x10\n" +
+	"\x03phi\x18\x03 \x01(\x01R\x03phi\x12\x14\n" +
+	"\x05hints\x18\x04 \x01(\x04R\x05hints\x12=\n" +
+	"\rlast_sync_ago\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\vlastSyncAgo\x12!\n" +
+	"\fhints_stored\x18\x06 \x01(\x04R\vhintsStored\x12%\n" +
+	"\x0ehints_replayed\x18\a \x01(\x04R\rhintsReplayed\"\xa5\x02\n" +
+	"\x0eMemberCounters\x12\x14\n" +
+	"\x05reads\x18\x01 \x01(\x04R\x05reads\x12\x16\n" +
+	"\x06writes\x18\x02 \x01(\x04R\x06writes\x12\x16\n" +
+	"\x06errors\x18\x03 \x01(\x04R\x06errors\x12!\n" +
+	"\fhints_stored\x18\x04 \x01(\x04R\vhintsStored\x12%\n" +
+	"\x0ehints_replayed\x18\x05 \x01(\x04R\rhintsReplayed\x12!\n" +
+	"\fread_repairs\x18\x06 \x01(\x04R\vreadRepairs\x120\n" +
+	"\x14anti_entropy_repairs\x18\a \x01(\x04R\x12antiEntropyRepairs\x12.\n" +
+	"\x13reads_with_siblings\x18\b \x01(\x04R\x11readsWithSiblings\"a\n" +
+	"\rLatencyBucket\x12:\n" +
+	"\vupper_bound\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\n" +
+	"upperBound\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\"*\n" +
 	"\x12GetHotSpotsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"\x83\x02\n" +
 	"\x13GetHotSpotsResponse\x121\n" +
@@ -787,11 +1427,12 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\tdivergent\x18\x02 \x01(\rR\tdivergent\x12\x18\n" +
 	"\aunknown\x18\x03 \x01(\rR\aunknown\x12F\n" +
 	"\x11oldest_divergence\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x10oldestDivergence\x12#\n" +
-	"\runanswered_by\x18\x05 \x03(\tR\funansweredBy2\xe8\x02\n" +
+	"\runanswered_by\x18\x05 \x03(\tR\funansweredBy2\xc7\x03\n" +
 	"\x11DiagnosticService\x12K\n" +
 	"\n" +
 	"InspectKey\x12\x1d.kindred.v1.InspectKeyRequest\x1a\x1e.kindred.v1.InspectKeyResponse\x12T\n" +
-	"\rGetNodeStatus\x12 .kindred.v1.GetNodeStatusRequest\x1a!.kindred.v1.GetNodeStatusResponse\x12N\n" +
+	"\rGetNodeStatus\x12 .kindred.v1.GetNodeStatusRequest\x1a!.kindred.v1.GetNodeStatusResponse\x12]\n" +
+	"\x10GetClusterHealth\x12#.kindred.v1.GetClusterHealthRequest\x1a$.kindred.v1.GetClusterHealthResponse\x12N\n" +
 	"\vGetHotSpots\x12\x1e.kindred.v1.GetHotSpotsRequest\x1a\x1f.kindred.v1.GetHotSpotsResponse\x12`\n" +
 	"\x11MeasureDivergence\x12$.kindred.v1.MeasureDivergenceRequest\x1a%.kindred.v1.MeasureDivergenceResponseB\xad\x01\n" +
 	"\x0ecom.kindred.v1B\x0fDiagnosticProtoP\x01ZAgithub.com/kindred-db/kindred/clients/go/gen/kindred/v1;kindredv1\xa2\x02\x03KXX\xaa\x02\n" +
@@ -810,55 +1451,79 @@ func file_kindred_v1_diagnostic_proto_rawDescGZIP() []byte {
 	return file_kindred_v1_diagnostic_proto_rawDescData
 }
 
-var file_kindred_v1_diagnostic_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kindred_v1_diagnostic_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_kindred_v1_diagnostic_proto_goTypes = []any{
 	(*InspectKeyRequest)(nil),         // 0: kindred.v1.InspectKeyRequest
 	(*InspectKeyResponse)(nil),        // 1: kindred.v1.InspectKeyResponse
 	(*ReplicaView)(nil),               // 2: kindred.v1.ReplicaView
 	(*GetNodeStatusRequest)(nil),      // 3: kindred.v1.GetNodeStatusRequest
 	(*GetNodeStatusResponse)(nil),     // 4: kindred.v1.GetNodeStatusResponse
-	(*GetHotSpotsRequest)(nil),        // 5: kindred.v1.GetHotSpotsRequest
-	(*GetHotSpotsResponse)(nil),       // 6: kindred.v1.GetHotSpotsResponse
-	(*HotKey)(nil),                    // 7: kindred.v1.HotKey
-	(*HotCaller)(nil),                 // 8: kindred.v1.HotCaller
-	(*MeasureDivergenceRequest)(nil),  // 9: kindred.v1.MeasureDivergenceRequest
-	(*MeasureDivergenceResponse)(nil), // 10: kindred.v1.MeasureDivergenceResponse
-	nil,                               // 11: kindred.v1.GetNodeStatusResponse.GaugesEntry
-	(*Key)(nil),                       // 12: kindred.v1.Key
-	(*Version)(nil),                   // 13: kindred.v1.Version
-	(NodeState)(0),                    // 14: kindred.v1.NodeState
-	(*ItemStatus)(nil),                // 15: kindred.v1.ItemStatus
-	(*Node)(nil),                      // 16: kindred.v1.Node
-	(*durationpb.Duration)(nil),       // 17: google.protobuf.Duration
+	(*GetClusterHealthRequest)(nil),   // 5: kindred.v1.GetClusterHealthRequest
+	(*GetClusterHealthResponse)(nil),  // 6: kindred.v1.GetClusterHealthResponse
+	(*MemberHealth)(nil),              // 7: kindred.v1.MemberHealth
+	(*Alarm)(nil),                     // 8: kindred.v1.Alarm
+	(*PeerView)(nil),                  // 9: kindred.v1.PeerView
+	(*MemberCounters)(nil),            // 10: kindred.v1.MemberCounters
+	(*LatencyBucket)(nil),             // 11: kindred.v1.LatencyBucket
+	(*GetHotSpotsRequest)(nil),        // 12: kindred.v1.GetHotSpotsRequest
+	(*GetHotSpotsResponse)(nil),       // 13: kindred.v1.GetHotSpotsResponse
+	(*HotKey)(nil),                    // 14: kindred.v1.HotKey
+	(*HotCaller)(nil),                 // 15: kindred.v1.HotCaller
+	(*MeasureDivergenceRequest)(nil),  // 16: kindred.v1.MeasureDivergenceRequest
+	(*MeasureDivergenceResponse)(nil), // 17: kindred.v1.MeasureDivergenceResponse
+	nil,                               // 18: kindred.v1.GetNodeStatusResponse.GaugesEntry
+	nil,                               // 19: kindred.v1.MemberHealth.GaugesEntry
+	(*Key)(nil),                       // 20: kindred.v1.Key
+	(*Version)(nil),                   // 21: kindred.v1.Version
+	(NodeState)(0),                    // 22: kindred.v1.NodeState
+	(*ItemStatus)(nil),                // 23: kindred.v1.ItemStatus
+	(*Node)(nil),                      // 24: kindred.v1.Node
+	(*timestamppb.Timestamp)(nil),     // 25: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 26: google.protobuf.Duration
 }
 var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
-	12, // 0: kindred.v1.InspectKeyRequest.key:type_name -> kindred.v1.Key
+	20, // 0: kindred.v1.InspectKeyRequest.key:type_name -> kindred.v1.Key
 	2,  // 1: kindred.v1.InspectKeyResponse.replicas:type_name -> kindred.v1.ReplicaView
-	13, // 2: kindred.v1.InspectKeyResponse.merged:type_name -> kindred.v1.Version
-	14, // 3: kindred.v1.ReplicaView.state:type_name -> kindred.v1.NodeState
-	13, // 4: kindred.v1.ReplicaView.versions:type_name -> kindred.v1.Version
-	15, // 5: kindred.v1.ReplicaView.error:type_name -> kindred.v1.ItemStatus
-	16, // 6: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
-	11, // 7: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
-	17, // 8: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
-	7,  // 9: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
-	7,  // 10: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
-	8,  // 11: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
-	12, // 12: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
-	17, // 13: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
-	0,  // 14: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
-	3,  // 15: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
-	5,  // 16: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
-	9,  // 17: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
-	1,  // 18: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
-	4,  // 19: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
-	6,  // 20: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
-	10, // 21: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	21, // 2: kindred.v1.InspectKeyResponse.merged:type_name -> kindred.v1.Version
+	22, // 3: kindred.v1.ReplicaView.state:type_name -> kindred.v1.NodeState
+	21, // 4: kindred.v1.ReplicaView.versions:type_name -> kindred.v1.Version
+	23, // 5: kindred.v1.ReplicaView.error:type_name -> kindred.v1.ItemStatus
+	24, // 6: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
+	18, // 7: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
+	7,  // 8: kindred.v1.GetClusterHealthResponse.members:type_name -> kindred.v1.MemberHealth
+	23, // 9: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
+	25, // 10: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
+	26, // 11: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
+	19, // 12: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
+	8,  // 13: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
+	9,  // 14: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
+	10, // 15: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
+	11, // 16: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
+	13, // 17: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
+	22, // 18: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
+	26, // 19: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
+	26, // 20: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
+	26, // 21: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
+	14, // 22: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
+	14, // 23: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
+	15, // 24: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
+	20, // 25: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
+	26, // 26: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
+	0,  // 27: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
+	3,  // 28: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
+	5,  // 29: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
+	12, // 30: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
+	16, // 31: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
+	1,  // 32: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
+	4,  // 33: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
+	6,  // 34: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
+	13, // 35: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
+	17, // 36: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
+	32, // [32:37] is the sub-list for method output_type
+	27, // [27:32] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_diagnostic_proto_init() }
@@ -874,7 +1539,7 @@ func file_kindred_v1_diagnostic_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_diagnostic_proto_rawDesc), len(file_kindred_v1_diagnostic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	DiagnosticService_InspectKey_FullMethodName        = "/kindred.v1.DiagnosticService/InspectKey"
 	DiagnosticService_GetNodeStatus_FullMethodName     = "/kindred.v1.DiagnosticService/GetNodeStatus"
+	DiagnosticService_GetClusterHealth_FullMethodName  = "/kindred.v1.DiagnosticService/GetClusterHealth"
 	DiagnosticService_GetHotSpots_FullMethodName       = "/kindred.v1.DiagnosticService/GetHotSpots"
 	DiagnosticService_MeasureDivergence_FullMethodName = "/kindred.v1.DiagnosticService/MeasureDivergence"
 )
@@ -37,6 +38,9 @@ type DiagnosticServiceClient interface {
 	InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error)
 	// Returns the status of the responding node.
 	GetNodeStatus(ctx context.Context, in *GetNodeStatusRequest, opts ...grpc.CallOption) (*GetNodeStatusResponse, error)
+	// Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+	// an error, and doesn't fail the call.
+	GetClusterHealth(ctx context.Context, in *GetClusterHealthRequest, opts ...grpc.CallOption) (*GetClusterHealthResponse, error)
 	// Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
 	GetHotSpots(ctx context.Context, in *GetHotSpotsRequest, opts ...grpc.CallOption) (*GetHotSpotsResponse, error)
 	// Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
@@ -65,6 +69,16 @@ func (c *diagnosticServiceClient) GetNodeStatus(ctx context.Context, in *GetNode
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GetNodeStatusResponse)
 	err := c.cc.Invoke(ctx, DiagnosticService_GetNodeStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *diagnosticServiceClient) GetClusterHealth(ctx context.Context, in *GetClusterHealthRequest, opts ...grpc.CallOption) (*GetClusterHealthResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetClusterHealthResponse)
+	err := c.cc.Invoke(ctx, DiagnosticService_GetClusterHealth_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -101,6 +115,9 @@ type DiagnosticServiceServer interface {
 	InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error)
 	// Returns the status of the responding node.
 	GetNodeStatus(context.Context, *GetNodeStatusRequest) (*GetNodeStatusResponse, error)
+	// Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+	// an error, and doesn't fail the call.
+	GetClusterHealth(context.Context, *GetClusterHealthRequest) (*GetClusterHealthResponse, error)
 	// Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
 	GetHotSpots(context.Context, *GetHotSpotsRequest) (*GetHotSpotsResponse, error)
 	// Takes a random sample of the responding node's keys and counts those whose replicas currently differ.
@@ -120,6 +137,9 @@ func (UnimplementedDiagnosticServiceServer) InspectKey(context.Context, *Inspect
 }
 func (UnimplementedDiagnosticServiceServer) GetNodeStatus(context.Context, *GetNodeStatusRequest) (*GetNodeStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetNodeStatus not implemented")
+}
+func (UnimplementedDiagnosticServiceServer) GetClusterHealth(context.Context, *GetClusterHealthRequest) (*GetClusterHealthResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetClusterHealth not implemented")
 }
 func (UnimplementedDiagnosticServiceServer) GetHotSpots(context.Context, *GetHotSpotsRequest) (*GetHotSpotsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetHotSpots not implemented")
@@ -184,6 +204,24 @@ func _DiagnosticService_GetNodeStatus_Handler(srv interface{}, ctx context.Conte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _DiagnosticService_GetClusterHealth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetClusterHealthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosticServiceServer).GetClusterHealth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: DiagnosticService_GetClusterHealth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosticServiceServer).GetClusterHealth(ctx, req.(*GetClusterHealthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _DiagnosticService_GetHotSpots_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetHotSpotsRequest)
 	if err := dec(in); err != nil {
@@ -234,6 +272,10 @@ var DiagnosticService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetNodeStatus",
 			Handler:    _DiagnosticService_GetNodeStatus_Handler,
+		},
+		{
+			MethodName: "GetClusterHealth",
+			Handler:    _DiagnosticService_GetClusterHealth_Handler,
 		},
 		{
 			MethodName: "GetHotSpots",

@@ -2238,7 +2238,12 @@ type Operation struct {
 	// The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
 	// If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
 	// deadline.
-	Timeout       *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+	// its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+	Traceparent *string `protobuf:"bytes,8,opt,name=traceparent,proto3,oneof" json:"traceparent,omitempty"`
+	// The W3C `tracestate` that belongs to `traceparent`.
+	Tracestate    *string `protobuf:"bytes,9,opt,name=tracestate,proto3,oneof" json:"tracestate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2337,6 +2342,20 @@ func (x *Operation) GetTimeout() *durationpb.Duration {
 		return x.Timeout
 	}
 	return nil
+}
+
+func (x *Operation) GetTraceparent() string {
+	if x != nil && x.Traceparent != nil {
+		return *x.Traceparent
+	}
+	return ""
+}
+
+func (x *Operation) GetTracestate() string {
+	if x != nil && x.Tracestate != nil {
+		return *x.Tracestate
+	}
+	return ""
 }
 
 type isOperation_Op interface {
@@ -2727,7 +2746,11 @@ type ScanRequest struct {
 	Limit uint64 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
 	// ordered. Default: false.
-	Reverse       bool `protobuf:"varint,7,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	Reverse bool `protobuf:"varint,7,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	// Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+	// responses that have a resume token but no rows. A row with versions lists all siblings, even if
+	// `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+	ConflictsOnly *bool `protobuf:"varint,8,opt,name=conflicts_only,json=conflictsOnly,proto3,oneof" json:"conflicts_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2800,6 +2823,13 @@ func (x *ScanRequest) GetLimit() uint64 {
 func (x *ScanRequest) GetReverse() bool {
 	if x != nil {
 		return x.Reverse
+	}
+	return false
+}
+
+func (x *ScanRequest) GetConflictsOnly() bool {
+	if x != nil && x.ConflictsOnly != nil {
+		return *x.ConflictsOnly
 	}
 	return false
 }
@@ -3161,7 +3191,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x0fPipelineRequest\x125\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x15.kindred.v1.OperationR\n" +
-	"operations\"\xca\x02\n" +
+	"operations\"\xb5\x03\n" +
 	"\tOperation\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12*\n" +
 	"\x03get\x18\x02 \x01(\v2\x16.kindred.v1.GetRequestH\x00R\x03get\x12*\n" +
@@ -3169,8 +3199,14 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\v2\x19.kindred.v1.DeleteRequestH\x00R\x06delete\x120\n" +
 	"\x05touch\x18\x06 \x01(\v2\x18.kindred.v1.TouchRequestH\x00R\x05touch\x123\n" +
 	"\x06update\x18\a \x01(\v2\x19.kindred.v1.UpdateRequestH\x00R\x06update\x123\n" +
-	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeoutB\x04\n" +
-	"\x02op\"I\n" +
+	"\atimeout\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12%\n" +
+	"\vtraceparent\x18\b \x01(\tH\x01R\vtraceparent\x88\x01\x01\x12#\n" +
+	"\n" +
+	"tracestate\x18\t \x01(\tH\x02R\n" +
+	"tracestate\x88\x01\x01B\x04\n" +
+	"\x02opB\x0e\n" +
+	"\f_traceparentB\r\n" +
+	"\v_tracestate\"I\n" +
 	"\x10PipelineResponse\x125\n" +
 	"\aresults\x18\x01 \x03(\v2\x1b.kindred.v1.OperationResultR\aresults\"\xd4\x02\n" +
 	"\x0fOperationResult\x12\x0e\n" +
@@ -3194,20 +3230,22 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\aOutcome\x12\x17\n" +
 	"\x13OUTCOME_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fOUTCOME_APPLIED\x10\x01\x12\x14\n" +
-	"\x10OUTCOME_NOT_SEEN\x10\x02\"\x04\b\x03\x10\x03*\x0fOUTCOME_EXPIRED\"\xed\x02\n" +
+	"\x10OUTCOME_NOT_SEEN\x10\x02\"\x04\b\x03\x10\x03*\x0fOUTCOME_EXPIRED\"\xac\x03\n" +
 	"\vScanRequest\x12*\n" +
 	"\x05range\x18\x01 \x01(\v2\x14.kindred.v1.KeyRangeR\x05range\x129\n" +
 	"\acontent\x18\x02 \x01(\x0e2\x1f.kindred.v1.ScanRequest.ContentR\acontent\x121\n" +
 	"\aoptions\x18\x03 \x01(\v2\x17.kindred.v1.ReadOptionsR\aoptions\x12!\n" +
 	"\fresume_token\x18\x04 \x01(\fR\vresumeToken\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\x04R\x05limit\x12\x18\n" +
-	"\areverse\x18\a \x01(\bR\areverse\"q\n" +
+	"\areverse\x18\a \x01(\bR\areverse\x12*\n" +
+	"\x0econflicts_only\x18\b \x01(\bH\x00R\rconflictsOnly\x88\x01\x01\"q\n" +
 	"\aContent\x12\x17\n" +
 	"\x13CONTENT_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCONTENT_KEYS\x10\x01\x12\x14\n" +
 	"\x10CONTENT_VERSIONS\x10\x02\x12\x11\n" +
 	"\rCONTENT_COUNT\x10\x03\x12\x12\n" +
-	"\x0eCONTENT_GROUPS\x10\x04\"\xa4\x01\n" +
+	"\x0eCONTENT_GROUPS\x10\x04B\x11\n" +
+	"\x0f_conflicts_only\"\xa4\x01\n" +
 	"\fScanResponse\x12'\n" +
 	"\x04rows\x18\x01 \x03(\v2\x13.kindred.v1.ScanRowR\x04rows\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x124\n" +
@@ -3470,6 +3508,7 @@ func file_kindred_v1_kv_proto_init() {
 		(*OperationResult_Touch)(nil),
 		(*OperationResult_Update)(nil),
 	}
+	file_kindred_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -244,8 +244,9 @@ type BlindWrite int32
 const (
 	// Uses `Bucket.default_blind_write`.
 	BlindWrite_BLIND_WRITE_UNSPECIFIED BlindWrite = 0
-	// Replaces the versions on the coordinating replica, without reading from the other replicas first. After two
-	// sequential puts, the key has one value. After two concurrent puts, it has both values as siblings.
+	// Replaces the versions on the coordinating replica, without reading from the other replicas first. A version
+	// that hasn't reached that replica yet survives as a sibling. This can happen with concurrent puts, and also with
+	// sequential puts if the replica missed the first one. To replace exactly the versions that you read, pass a context.
 	BlindWrite_BLIND_WRITE_OVERWRITE BlindWrite = 1
 	// Keeps all existing versions and adds the new one as a sibling.
 	BlindWrite_BLIND_WRITE_ADD_SIBLING BlindWrite = 2

@@ -7,6 +7,7 @@ from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
+from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
 from kindred.v1 import topology_pb2 as _topology_pb2
 from kindred.v1 import types_pb2 as _types_pb2
@@ -217,6 +218,334 @@ class GetNodeStatusResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetNodeStatusResponse: _TypeAlias = GetNodeStatusResponse  # noqa: Y015
+
+@_typing.final
+class GetClusterHealthRequest(_message.Message):
+    """A request for the health of the members."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_IDS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
+        100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
+        """
+
+    def __init__(
+        self,
+        *,
+        node_ids: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_ids", b"node_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetClusterHealthRequest: _TypeAlias = GetClusterHealthRequest  # noqa: Y015
+
+@_typing.final
+class GetClusterHealthResponse(_message.Message):
+    """The health of the members."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    MEMBERS_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    """The ID of the responding node."""
+    @_builtins.property
+    def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberHealth]:
+        """One entry for each member that was asked, sorted by ID."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        members: _abc.Iterable[Global___MemberHealth] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "node_id", b"node_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetClusterHealthResponse: _TypeAlias = GetClusterHealthResponse  # noqa: Y015
+
+@_typing.final
+class MemberHealth(_message.Message):
+    """What one member reports about itself and the other members."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class GaugesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    START_TIME_FIELD_NUMBER: _builtins.int
+    UPTIME_FIELD_NUMBER: _builtins.int
+    GAUGES_FIELD_NUMBER: _builtins.int
+    ALARMS_FIELD_NUMBER: _builtins.int
+    PEERS_FIELD_NUMBER: _builtins.int
+    COUNTERS_FIELD_NUMBER: _builtins.int
+    LATENCY_FIELD_NUMBER: _builtins.int
+    HOT_SPOTS_FIELD_NUMBER: _builtins.int
+    DISK_TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    DISK_FREE_BYTES_FIELD_NUMBER: _builtins.int
+    DATA_BYTES_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    """The ID of the member."""
+    disk_total_bytes: _builtins.int
+    """The size of the disk that holds the data directory. It is 0 for the memory engine."""
+    disk_free_bytes: _builtins.int
+    """The free space on that disk."""
+    data_bytes: _builtins.int
+    """The approximate size of the stored data. The member measures it at most every ten seconds."""
+    @_builtins.property
+    def error(self) -> _types_pb2.ItemStatus:
+        """Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
+        `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+        """
+
+    @_builtins.property
+    def start_time(self) -> _timestamp_pb2.Timestamp:
+        """When the member's process started. The counters restart at 0 whenever this value changes."""
+
+    @_builtins.property
+    def uptime(self) -> _duration_pb2.Duration:
+        """How long the member had been running when it took this sample. To compute a rate, divide the change in a counter
+        by the change in this field.
+        """
+
+    @_builtins.property
+    def gauges(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The same gauges as in `GetNodeStatusResponse`."""
+
+    @_builtins.property
+    def alarms(self) -> _containers.RepeatedCompositeFieldContainer[Global___Alarm]:
+        """The problems that need an operator's attention."""
+
+    @_builtins.property
+    def peers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PeerView]:
+        """How the member sees each of the other members that were asked."""
+
+    @_builtins.property
+    def counters(self) -> Global___MemberCounters:
+        """What the member has done since it started."""
+
+    @_builtins.property
+    def latency(self) -> _containers.RepeatedCompositeFieldContainer[Global___LatencyBucket]:
+        """A histogram of the latency of the key operations that the member has coordinated, fastest bucket first."""
+
+    @_builtins.property
+    def hot_spots(self) -> Global___GetHotSpotsResponse:
+        """The busiest keys and callers on the member, as `GetHotSpots` reports them by default."""
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        error: _types_pb2.ItemStatus | None = ...,
+        start_time: _timestamp_pb2.Timestamp | None = ...,
+        uptime: _duration_pb2.Duration | None = ...,
+        gauges: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        alarms: _abc.Iterable[Global___Alarm] | None = ...,
+        peers: _abc.Iterable[Global___PeerView] | None = ...,
+        counters: Global___MemberCounters | None = ...,
+        latency: _abc.Iterable[Global___LatencyBucket] | None = ...,
+        hot_spots: Global___GetHotSpotsResponse | None = ...,
+        disk_total_bytes: _builtins.int = ...,
+        disk_free_bytes: _builtins.int = ...,
+        data_bytes: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "error", b"error", "hot_spots", b"hot_spots", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarms", b"alarms", "counters", b"counters", "data_bytes", b"data_bytes", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "error", b"error", "gauges", b"gauges", "hot_spots", b"hot_spots", "latency", b"latency", "node_id", b"node_id", "peers", b"peers", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MemberHealth: _TypeAlias = MemberHealth  # noqa: Y015
+
+@_typing.final
+class Alarm(_message.Message):
+    """A problem that needs an operator's attention."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROBLEM_FIELD_NUMBER: _builtins.int
+    REMEDY_FIELD_NUMBER: _builtins.int
+    PEER_ID_FIELD_NUMBER: _builtins.int
+    problem: _builtins.str
+    """A description of the problem."""
+    remedy: _builtins.str
+    """What to do about the problem."""
+    peer_id: _builtins.str
+    """The ID of the member that the problem concerns, if that is not the reporting member."""
+    def __init__(
+        self,
+        *,
+        problem: _builtins.str = ...,
+        remedy: _builtins.str = ...,
+        peer_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["peer_id", b"peer_id", "problem", b"problem", "remedy", b"remedy"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Alarm: _TypeAlias = Alarm  # noqa: Y015
+
+@_typing.final
+class PeerView(_message.Message):
+    """How one member sees another."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    PHI_FIELD_NUMBER: _builtins.int
+    HINTS_FIELD_NUMBER: _builtins.int
+    LAST_SYNC_AGO_FIELD_NUMBER: _builtins.int
+    HINTS_STORED_FIELD_NUMBER: _builtins.int
+    HINTS_REPLAYED_FIELD_NUMBER: _builtins.int
+    node_id: _builtins.str
+    """The ID of the other member."""
+    state: _topology_pb2.NodeState.ValueType
+    """The state of the other member."""
+    phi: _builtins.float
+    """The suspicion level of the phi accrual failure detector. It grows while heartbeats are overdue."""
+    hints: _builtins.int
+    """The number of hints that are waiting to be replayed to the other member."""
+    hints_stored: _builtins.int
+    """The number of hints that the reporting member has stored for the other member since it started. Writes to a key
+    that already has a hint share that hint.
+    """
+    hints_replayed: _builtins.int
+    """The number of hints that the reporting member has replayed to the other member since it started."""
+    @_builtins.property
+    def last_sync_ago(self) -> _duration_pb2.Duration:
+        """The time since the last successful anti-entropy exchange with the other member. It is unset if there has been
+        none since the reporting member started.
+        """
+
+    def __init__(
+        self,
+        *,
+        node_id: _builtins.str = ...,
+        state: _topology_pb2.NodeState.ValueType = ...,
+        phi: _builtins.float = ...,
+        hints: _builtins.int = ...,
+        last_sync_ago: _duration_pb2.Duration | None = ...,
+        hints_stored: _builtins.int = ...,
+        hints_replayed: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["last_sync_ago", b"last_sync_ago"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hints", b"hints", "hints_replayed", b"hints_replayed", "hints_stored", b"hints_stored", "last_sync_ago", b"last_sync_ago", "node_id", b"node_id", "phi", b"phi", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PeerView: _TypeAlias = PeerView  # noqa: Y015
+
+@_typing.final
+class MemberCounters(_message.Message):
+    """Totals since a member started. A key operation counts only on the member that received it from the client, even if
+    that member forwarded it.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    READS_FIELD_NUMBER: _builtins.int
+    WRITES_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    HINTS_STORED_FIELD_NUMBER: _builtins.int
+    HINTS_REPLAYED_FIELD_NUMBER: _builtins.int
+    READ_REPAIRS_FIELD_NUMBER: _builtins.int
+    ANTI_ENTROPY_REPAIRS_FIELD_NUMBER: _builtins.int
+    READS_WITH_SIBLINGS_FIELD_NUMBER: _builtins.int
+    reads: _builtins.int
+    """The number of gets that the member has coordinated, including failed ones."""
+    writes: _builtins.int
+    """The number of puts, deletes, touches and updates that the member has coordinated, including failed ones."""
+    errors: _builtins.int
+    """The number of those reads and writes that failed for a reason other than an invalid request or a failed condition."""
+    hints_stored: _builtins.int
+    """The number of hints that the member has stored."""
+    hints_replayed: _builtins.int
+    """The number of hints that the member has replayed."""
+    read_repairs: _builtins.int
+    """The number of reads on the member that found a stale replica and started a read repair."""
+    anti_entropy_repairs: _builtins.int
+    """The number of keys that were repaired in the anti-entropy exchanges that the member started."""
+    reads_with_siblings: _builtins.int
+    """The number of gets that found siblings."""
+    def __init__(
+        self,
+        *,
+        reads: _builtins.int = ...,
+        writes: _builtins.int = ...,
+        errors: _builtins.int = ...,
+        hints_stored: _builtins.int = ...,
+        hints_replayed: _builtins.int = ...,
+        read_repairs: _builtins.int = ...,
+        anti_entropy_repairs: _builtins.int = ...,
+        reads_with_siblings: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["anti_entropy_repairs", b"anti_entropy_repairs", "errors", b"errors", "hints_replayed", b"hints_replayed", "hints_stored", b"hints_stored", "read_repairs", b"read_repairs", "reads", b"reads", "reads_with_siblings", b"reads_with_siblings", "writes", b"writes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MemberCounters: _TypeAlias = MemberCounters  # noqa: Y015
+
+@_typing.final
+class LatencyBucket(_message.Message):
+    """One bucket of a latency histogram."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UPPER_BOUND_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    count: _builtins.int
+    """The number of operations that took at most `upper_bound`, including those in earlier buckets."""
+    @_builtins.property
+    def upper_bound(self) -> _duration_pb2.Duration:
+        """The upper bound of the bucket. It is unset in the last bucket, which has no bound."""
+
+    def __init__(
+        self,
+        *,
+        upper_bound: _duration_pb2.Duration | None = ...,
+        count: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["upper_bound", b"upper_bound"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["count", b"count", "upper_bound", b"upper_bound"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LatencyBucket: _TypeAlias = LatencyBucket  # noqa: Y015
 
 @_typing.final
 class GetHotSpotsRequest(_message.Message):

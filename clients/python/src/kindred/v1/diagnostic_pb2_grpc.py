@@ -45,6 +45,11 @@ class DiagnosticServiceStub:
                 request_serializer=kindred_dot_v1_dot_diagnostic__pb2.GetNodeStatusRequest.SerializeToString,
                 response_deserializer=kindred_dot_v1_dot_diagnostic__pb2.GetNodeStatusResponse.FromString,
                 _registered_method=True)
+        self.GetClusterHealth = channel.unary_unary(
+                '/kindred.v1.DiagnosticService/GetClusterHealth',
+                request_serializer=kindred_dot_v1_dot_diagnostic__pb2.GetClusterHealthRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_diagnostic__pb2.GetClusterHealthResponse.FromString,
+                _registered_method=True)
         self.GetHotSpots = channel.unary_unary(
                 '/kindred.v1.DiagnosticService/GetHotSpots',
                 request_serializer=kindred_dot_v1_dot_diagnostic__pb2.GetHotSpotsRequest.SerializeToString,
@@ -70,6 +75,14 @@ class DiagnosticServiceServicer:
 
     def GetNodeStatus(self, request, context):
         """Returns the status of the responding node.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetClusterHealth(self, request, context):
+        """Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+        an error, and doesn't fail the call.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -101,6 +114,11 @@ def add_DiagnosticServiceServicer_to_server(servicer, server):
                     servicer.GetNodeStatus,
                     request_deserializer=kindred_dot_v1_dot_diagnostic__pb2.GetNodeStatusRequest.FromString,
                     response_serializer=kindred_dot_v1_dot_diagnostic__pb2.GetNodeStatusResponse.SerializeToString,
+            ),
+            'GetClusterHealth': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetClusterHealth,
+                    request_deserializer=kindred_dot_v1_dot_diagnostic__pb2.GetClusterHealthRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_diagnostic__pb2.GetClusterHealthResponse.SerializeToString,
             ),
             'GetHotSpots': grpc.unary_unary_rpc_method_handler(
                     servicer.GetHotSpots,
@@ -168,6 +186,33 @@ class DiagnosticService:
             '/kindred.v1.DiagnosticService/GetNodeStatus',
             kindred_dot_v1_dot_diagnostic__pb2.GetNodeStatusRequest.SerializeToString,
             kindred_dot_v1_dot_diagnostic__pb2.GetNodeStatusResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetClusterHealth(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kindred.v1.DiagnosticService/GetClusterHealth',
+            kindred_dot_v1_dot_diagnostic__pb2.GetClusterHealthRequest.SerializeToString,
+            kindred_dot_v1_dot_diagnostic__pb2.GetClusterHealthResponse.FromString,
             options,
             channel_credentials,
             insecure,

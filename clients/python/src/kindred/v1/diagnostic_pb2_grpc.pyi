@@ -37,6 +37,10 @@ class DiagnosticServiceStub:
     """Queries every replica of a key and returns what each one stores."""
     GetNodeStatus: _grpc.UnaryUnaryMultiCallable[_diagnostic_pb2.GetNodeStatusRequest, _diagnostic_pb2.GetNodeStatusResponse]
     """Returns the status of the responding node."""
+    GetClusterHealth: _grpc.UnaryUnaryMultiCallable[_diagnostic_pb2.GetClusterHealthRequest, _diagnostic_pb2.GetClusterHealthResponse]
+    """Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+    an error, and doesn't fail the call.
+    """
     GetHotSpots: _grpc.UnaryUnaryMultiCallable[_diagnostic_pb2.GetHotSpotsRequest, _diagnostic_pb2.GetHotSpotsResponse]
     """Returns the busiest keys and callers on the responding node over roughly the last ten seconds."""
     MeasureDivergence: _grpc.UnaryUnaryMultiCallable[_diagnostic_pb2.MeasureDivergenceRequest, _diagnostic_pb2.MeasureDivergenceResponse]
@@ -51,6 +55,10 @@ class DiagnosticServiceAsyncStub(DiagnosticServiceStub):
     """Queries every replica of a key and returns what each one stores."""
     GetNodeStatus: _aio.UnaryUnaryMultiCallable[_diagnostic_pb2.GetNodeStatusRequest, _diagnostic_pb2.GetNodeStatusResponse]  # type: ignore[assignment]
     """Returns the status of the responding node."""
+    GetClusterHealth: _aio.UnaryUnaryMultiCallable[_diagnostic_pb2.GetClusterHealthRequest, _diagnostic_pb2.GetClusterHealthResponse]  # type: ignore[assignment]
+    """Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+    an error, and doesn't fail the call.
+    """
     GetHotSpots: _aio.UnaryUnaryMultiCallable[_diagnostic_pb2.GetHotSpotsRequest, _diagnostic_pb2.GetHotSpotsResponse]  # type: ignore[assignment]
     """Returns the busiest keys and callers on the responding node over roughly the last ten seconds."""
     MeasureDivergence: _aio.UnaryUnaryMultiCallable[_diagnostic_pb2.MeasureDivergenceRequest, _diagnostic_pb2.MeasureDivergenceResponse]  # type: ignore[assignment]
@@ -74,6 +82,16 @@ class DiagnosticServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_diagnostic_pb2.GetNodeStatusResponse, _abc.Awaitable[_diagnostic_pb2.GetNodeStatusResponse]]:
         """Returns the status of the responding node."""
+
+    @_abc_1.abstractmethod
+    def GetClusterHealth(
+        self,
+        request: _diagnostic_pb2.GetClusterHealthRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_diagnostic_pb2.GetClusterHealthResponse, _abc.Awaitable[_diagnostic_pb2.GetClusterHealthResponse]]:
+        """Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+        an error, and doesn't fail the call.
+        """
 
     @_abc_1.abstractmethod
     def GetHotSpots(

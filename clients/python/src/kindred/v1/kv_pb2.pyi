@@ -1105,8 +1105,16 @@ class Operation(_message.Message):
     TOUCH_FIELD_NUMBER: _builtins.int
     UPDATE_FIELD_NUMBER: _builtins.int
     TIMEOUT_FIELD_NUMBER: _builtins.int
+    TRACEPARENT_FIELD_NUMBER: _builtins.int
+    TRACESTATE_FIELD_NUMBER: _builtins.int
     id: _builtins.int
     """An ID that the client chooses. It must be less than 2^53 and unique among the operations in flight on this stream."""
+    traceparent: _builtins.str
+    """The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+    its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+    """
+    tracestate: _builtins.str
+    """The W3C `tracestate` that belongs to `traceparent`."""
     @_builtins.property
     def get(self) -> Global___GetRequest:
         """Reads a key."""
@@ -1144,13 +1152,24 @@ class Operation(_message.Message):
         touch: Global___TouchRequest | None = ...,
         update: Global___UpdateRequest | None = ...,
         timeout: _duration_pb2.Duration | None = ...,
+        traceparent: _builtins.str | None = ...,
+        tracestate: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["delete", b"delete", "get", b"get", "op", b"op", "put", b"put", "timeout", b"timeout", "touch", b"touch", "update", b"update"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_traceparent", b"_traceparent", "_tracestate", b"_tracestate", "delete", b"delete", "get", b"get", "op", b"op", "put", b"put", "timeout", b"timeout", "touch", b"touch", "traceparent", b"traceparent", "tracestate", b"tracestate", "update", b"update"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["delete", b"delete", "get", b"get", "id", b"id", "op", b"op", "put", b"put", "timeout", b"timeout", "touch", b"touch", "update", b"update"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_traceparent", b"_traceparent", "_tracestate", b"_tracestate", "delete", b"delete", "get", b"get", "id", b"id", "op", b"op", "put", b"put", "timeout", b"timeout", "touch", b"touch", "traceparent", b"traceparent", "tracestate", b"tracestate", "update", b"update"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__traceparent: _TypeAlias = _typing.Literal["traceparent"]  # noqa: Y015
+    _WhichOneofArgType__traceparent: _TypeAlias = _typing.Literal["_traceparent", b"_traceparent"]  # noqa: Y015
+    _WhichOneofReturnType__tracestate: _TypeAlias = _typing.Literal["tracestate"]  # noqa: Y015
+    _WhichOneofArgType__tracestate: _TypeAlias = _typing.Literal["_tracestate", b"_tracestate"]  # noqa: Y015
     _WhichOneofReturnType_op: _TypeAlias = _typing.Literal["get", "put", "delete", "touch", "update"]  # noqa: Y015
     _WhichOneofArgType_op: _TypeAlias = _typing.Literal["op", b"op"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__traceparent) -> _WhichOneofReturnType__traceparent | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__tracestate) -> _WhichOneofReturnType__tracestate | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_op) -> _WhichOneofReturnType_op | None: ...
 
 Global___Operation: _TypeAlias = Operation  # noqa: Y015
@@ -1391,6 +1410,7 @@ class ScanRequest(_message.Message):
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     REVERSE_FIELD_NUMBER: _builtins.int
+    CONFLICTS_ONLY_FIELD_NUMBER: _builtins.int
     content: Global___ScanRequest.Content.ValueType
     """What to return for each key. Default: `CONTENT_KEYS`."""
     resume_token: _builtins.bytes
@@ -1403,6 +1423,11 @@ class ScanRequest(_message.Message):
     reverse: _builtins.bool
     """Whether to scan in descending order. This requires a key group in `range.group`, because other keys are not
     ordered. Default: false.
+    """
+    conflicts_only: _builtins.bool
+    """Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+    responses that have a resume token but no rows. A row with versions lists all siblings, even if
+    `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
     """
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
@@ -1423,12 +1448,15 @@ class ScanRequest(_message.Message):
         resume_token: _builtins.bytes = ...,
         limit: _builtins.int = ...,
         reverse: _builtins.bool = ...,
+        conflicts_only: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["options", b"options", "range", b"range"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "conflicts_only", b"conflicts_only", "options", b"options", "range", b"range"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "limit", b"limit", "options", b"options", "range", b"range", "resume_token", b"resume_token", "reverse", b"reverse"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only", "conflicts_only", b"conflicts_only", "content", b"content", "limit", b"limit", "options", b"options", "range", b"range", "resume_token", b"resume_token", "reverse", b"reverse"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__conflicts_only: _TypeAlias = _typing.Literal["conflicts_only"]  # noqa: Y015
+    _WhichOneofArgType__conflicts_only: _TypeAlias = _typing.Literal["_conflicts_only", b"_conflicts_only"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__conflicts_only) -> _WhichOneofReturnType__conflicts_only | None: ...
 
 Global___ScanRequest: _TypeAlias = ScanRequest  # noqa: Y015
 

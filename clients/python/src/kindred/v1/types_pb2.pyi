@@ -175,8 +175,9 @@ class _BlindWriteEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_BlindWrite
     BLIND_WRITE_UNSPECIFIED: _BlindWrite.ValueType  # 0
     """Uses `Bucket.default_blind_write`."""
     BLIND_WRITE_OVERWRITE: _BlindWrite.ValueType  # 1
-    """Replaces the versions on the coordinating replica, without reading from the other replicas first. After two
-    sequential puts, the key has one value. After two concurrent puts, it has both values as siblings.
+    """Replaces the versions on the coordinating replica, without reading from the other replicas first. A version
+    that hasn't reached that replica yet survives as a sibling. This can happen with concurrent puts, and also with
+    sequential puts if the replica missed the first one. To replace exactly the versions that you read, pass a context.
     """
     BLIND_WRITE_ADD_SIBLING: _BlindWrite.ValueType  # 2
     """Keeps all existing versions and adds the new one as a sibling."""
@@ -191,8 +192,9 @@ class BlindWrite(_BlindWrite, metaclass=_BlindWriteEnumTypeWrapper):
 BLIND_WRITE_UNSPECIFIED: BlindWrite.ValueType  # 0
 """Uses `Bucket.default_blind_write`."""
 BLIND_WRITE_OVERWRITE: BlindWrite.ValueType  # 1
-"""Replaces the versions on the coordinating replica, without reading from the other replicas first. After two
-sequential puts, the key has one value. After two concurrent puts, it has both values as siblings.
+"""Replaces the versions on the coordinating replica, without reading from the other replicas first. A version
+that hasn't reached that replica yet survives as a sibling. This can happen with concurrent puts, and also with
+sequential puts if the replica missed the first one. To replace exactly the versions that you read, pass a context.
 """
 BLIND_WRITE_ADD_SIBLING: BlindWrite.ValueType  # 2
 """Keeps all existing versions and adds the new one as a sibling."""

@@ -95,7 +95,7 @@ export interface GetNodeStatusResponse_GaugesEntry {
 export interface GetClusterHealthRequest {
   /**
    * The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
-   * 100 in total.
+   * 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
    */
   nodeIds: string[];
 }
@@ -112,7 +112,10 @@ export interface GetClusterHealthResponse {
 export interface MemberHealth {
   /** The ID of the member. */
   nodeId: string;
-  /** Why the member didn't respond. If this field is set, all following fields are empty. */
+  /**
+   * Why the member didn't respond: `UNAVAILABLE` if it is down, `DEADLINE_EXCEEDED` if it took more than a second, or
+   * `UNIMPLEMENTED` if it runs an earlier release. If this field is set, all following fields are empty.
+   */
   error:
     | ItemStatus
     | undefined;
@@ -147,7 +150,7 @@ export interface MemberHealth {
   diskTotalBytes: number;
   /** The free space on that disk. */
   diskFreeBytes: number;
-  /** The size of the data directory. */
+  /** The approximate size of the stored data. The member measures it at most every ten seconds. */
   dataBytes: number;
 }
 
@@ -180,10 +183,22 @@ export interface PeerView {
    * The time since the last successful anti-entropy exchange with the other member. It is unset if there has been
    * none since the reporting member started.
    */
-  lastSyncAgo: Duration | undefined;
+  lastSyncAgo:
+    | Duration
+    | undefined;
+  /**
+   * The number of hints that the reporting member has stored for the other member since it started. Writes to a key
+   * that already has a hint share that hint.
+   */
+  hintsStored: number;
+  /** The number of hints that the reporting member has replayed to the other member since it started. */
+  hintsReplayed: number;
 }
 
-/** Totals since a member started. */
+/**
+ * Totals since a member started. A key operation counts only on the member that received it from the client, even if
+ * that member forwarded it.
+ */
 export interface MemberCounters {
   /** The number of gets that the member has coordinated, including failed ones. */
   reads: number;
@@ -195,9 +210,9 @@ export interface MemberCounters {
   hintsStored: number;
   /** The number of hints that the member has replayed. */
   hintsReplayed: number;
-  /** The number of stale replicas that the member has updated with read repair. */
+  /** The number of reads on the member that found a stale replica and started a read repair. */
   readRepairs: number;
-  /** The number of records that anti-entropy has repaired on the member. */
+  /** The number of keys that were repaired in the anti-entropy exchanges that the member started. */
   antiEntropyRepairs: number;
   /** The number of gets that found siblings. */
   readsWithSiblings: number;
@@ -1643,7 +1658,7 @@ export const Alarm: MessageFns<Alarm> = {
 };
 
 function createBasePeerView(): PeerView {
-  return { nodeId: "", state: 0, phi: 0, hints: 0, lastSyncAgo: undefined };
+  return { nodeId: "", state: 0, phi: 0, hints: 0, lastSyncAgo: undefined, hintsStored: 0, hintsReplayed: 0 };
 }
 
 export const PeerView: MessageFns<PeerView> = {
@@ -1662,6 +1677,12 @@ export const PeerView: MessageFns<PeerView> = {
     }
     if (message.lastSyncAgo !== undefined) {
       Duration.encode(message.lastSyncAgo, writer.uint32(42).fork()).join();
+    }
+    if (message.hintsStored !== 0) {
+      writer.uint32(48).uint64(message.hintsStored);
+    }
+    if (message.hintsReplayed !== 0) {
+      writer.uint32(56).uint64(message.hintsReplayed);
     }
     return writer;
   },
@@ -1719,6 +1740,22 @@ export const PeerView: MessageFns<PeerView> = {
             message.lastSyncAgo = Duration.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.hintsStored = longToNumber(reader.uint64());
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.hintsReplayed = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1746,6 +1783,16 @@ export const PeerView: MessageFns<PeerView> = {
         : isSet(object.last_sync_ago)
         ? Duration.fromJSON(object.last_sync_ago)
         : undefined,
+      hintsStored: isSet(object.hintsStored)
+        ? globalThis.Number(object.hintsStored)
+        : isSet(object.hints_stored)
+        ? globalThis.Number(object.hints_stored)
+        : 0,
+      hintsReplayed: isSet(object.hintsReplayed)
+        ? globalThis.Number(object.hintsReplayed)
+        : isSet(object.hints_replayed)
+        ? globalThis.Number(object.hints_replayed)
+        : 0,
     };
   },
 
@@ -1766,6 +1813,12 @@ export const PeerView: MessageFns<PeerView> = {
     if (message.lastSyncAgo !== undefined) {
       obj.lastSyncAgo = Duration.toJSON(message.lastSyncAgo);
     }
+    if (message.hintsStored !== 0) {
+      obj.hintsStored = Math.round(message.hintsStored);
+    }
+    if (message.hintsReplayed !== 0) {
+      obj.hintsReplayed = Math.round(message.hintsReplayed);
+    }
     return obj;
   },
 
@@ -1781,6 +1834,8 @@ export const PeerView: MessageFns<PeerView> = {
     message.lastSyncAgo = (object.lastSyncAgo !== undefined && object.lastSyncAgo !== null)
       ? Duration.fromPartial(object.lastSyncAgo)
       : undefined;
+    message.hintsStored = object.hintsStored ?? 0;
+    message.hintsReplayed = object.hintsReplayed ?? 0;
     return message;
   },
 };

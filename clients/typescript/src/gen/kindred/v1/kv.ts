@@ -816,7 +816,8 @@ export interface ScanRequest {
   reverse: boolean;
   /**
    * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
-   * responses that have a resume token but no rows. `CONTENT_GROUPS` is not allowed. Default: false.
+   * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+   * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
    */
   conflictsOnly?: boolean | undefined;
 }
