@@ -126,6 +126,7 @@ impl Calls {
                 id: self.last_id,
                 timeout: Some(wire_duration(timeout.max(Duration::from_millis(1)))),
                 op: Some(call.operation),
+                ..Operation::default()
             });
         }
         operations

@@ -354,6 +354,7 @@ async fn write(
                 id: next_id,
                 op: Some(entry.operation),
                 timeout: Some(wire_duration(entry.timeout)),
+                ..Operation::default()
             };
             let length = operation.encoded_len();
             if bytes + length > GROUP_BYTES_MAX && !group.is_empty() {

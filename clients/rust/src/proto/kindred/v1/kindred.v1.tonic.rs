@@ -1046,6 +1046,32 @@ pub mod diagnostic_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        pub async fn get_cluster_health(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetClusterHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kindred.v1.DiagnosticService/GetClusterHealth",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("kindred.v1.DiagnosticService", "GetClusterHealth"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn get_hot_spots(
             &mut self,
             request: impl tonic::IntoRequest<super::GetHotSpotsRequest>,
@@ -1124,6 +1150,13 @@ pub mod diagnostic_service_server {
             request: tonic::Request<super::GetNodeStatusRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetNodeStatusResponse>,
+            tonic::Status,
+        >;
+        async fn get_cluster_health(
+            &self,
+            request: tonic::Request<super::GetClusterHealthRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterHealthResponse>,
             tonic::Status,
         >;
         async fn get_hot_spots(
@@ -1293,6 +1326,55 @@ pub mod diagnostic_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = GetNodeStatusSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kindred.v1.DiagnosticService/GetClusterHealth" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetClusterHealthSvc<T: DiagnosticService>(pub Arc<T>);
+                    impl<
+                        T: DiagnosticService,
+                    > tonic::server::UnaryService<super::GetClusterHealthRequest>
+                    for GetClusterHealthSvc<T> {
+                        type Response = super::GetClusterHealthResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetClusterHealthRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as DiagnosticService>::get_cluster_health(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetClusterHealthSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

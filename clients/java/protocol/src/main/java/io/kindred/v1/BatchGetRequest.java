@@ -59,8 +59,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Key> keys_;
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -71,8 +71,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -84,8 +84,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -96,8 +96,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -108,8 +108,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -571,8 +571,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -586,8 +586,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -601,8 +601,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -616,8 +616,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -636,8 +636,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -655,8 +655,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -674,8 +674,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -694,8 +694,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -713,8 +713,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -732,8 +732,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -752,8 +752,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -770,8 +770,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -788,8 +788,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -800,8 +800,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -815,8 +815,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -831,8 +831,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -843,8 +843,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -856,8 +856,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`).
+     * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>

@@ -12,8 +12,8 @@ public interface BatchGetRequestOrBuilder extends
 
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -22,8 +22,8 @@ public interface BatchGetRequestOrBuilder extends
       getKeysList();
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -31,8 +31,8 @@ public interface BatchGetRequestOrBuilder extends
   io.kindred.v1.Key getKeys(int index);
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -40,8 +40,8 @@ public interface BatchGetRequestOrBuilder extends
   int getKeysCount();
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>
@@ -50,8 +50,8 @@ public interface BatchGetRequestOrBuilder extends
       getKeysOrBuilderList();
   /**
    * <pre>
-   * The keys to read, from 1 to 1,000. Duplicates are allowed. A longer list fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`).
+   * A list of 1 to 1,000 keys to read. Duplicates are allowed. If the list is longer, the call fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>repeated .kindred.v1.Key keys = 1 [json_name = "keys"];</code>

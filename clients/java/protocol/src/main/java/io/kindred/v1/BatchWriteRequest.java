@@ -59,8 +59,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Mutation> mutations_;
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -71,8 +71,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -84,8 +84,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -96,8 +96,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -108,8 +108,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -124,8 +124,9 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -137,8 +138,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -150,8 +152,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -574,8 +577,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -589,8 +592,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -604,8 +607,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -619,8 +622,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -639,8 +642,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -658,8 +661,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -677,8 +680,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -697,8 +700,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -716,8 +719,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -735,8 +738,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -755,8 +758,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -773,8 +776,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -791,8 +794,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -803,8 +806,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -818,8 +821,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -834,8 +837,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -846,8 +849,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -859,8 +862,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-     * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+     * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+     * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
      * </pre>
      *
      * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -889,8 +892,9 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -901,8 +905,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -917,8 +922,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -936,8 +942,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -955,8 +962,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -981,8 +989,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -999,8 +1008,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -1012,8 +1022,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -1028,8 +1039,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-     * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+     * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+     * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+     * the batch as long as you don't change it.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>

@@ -12,8 +12,8 @@ public interface BatchWriteRequestOrBuilder extends
 
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -22,8 +22,8 @@ public interface BatchWriteRequestOrBuilder extends
       getMutationsList();
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -31,8 +31,8 @@ public interface BatchWriteRequestOrBuilder extends
   io.kindred.v1.Mutation getMutations(int index);
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -40,8 +40,8 @@ public interface BatchWriteRequestOrBuilder extends
   int getMutationsCount();
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -50,8 +50,8 @@ public interface BatchWriteRequestOrBuilder extends
       getMutationsOrBuilderList();
   /**
    * <pre>
-   * The writes to perform, from 1 to 1,000, in a message of at most 4 MiB. A larger batch fails with `INVALID_ARGUMENT`
-   * (`TOO_LARGE`). Writes to the same key are applied in no particular order.
+   * A list of 1 to 1,000 writes to perform. The message can be at most 4 MiB. A larger batch fails with
+   * `INVALID_ARGUMENT` (`TOO_LARGE`). Writes to the same key are applied in no particular order.
    * </pre>
    *
    * <code>repeated .kindred.v1.Mutation mutations = 1 [json_name = "mutations"];</code>
@@ -61,8 +61,9 @@ public interface BatchWriteRequestOrBuilder extends
 
   /**
    * <pre>
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -71,8 +72,9 @@ public interface BatchWriteRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>
@@ -81,8 +83,9 @@ public interface BatchWriteRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * The write options for items that don't have their own. A `request_id` here covers the whole batch: the server
-   * derives each item's ID from it and the item's index, so you can safely retry the unchanged batch.
+   * The default write options for items that don't specify any. A `request_id` in these options applies to the whole
+   * batch. The server derives each item's request ID from the batch's ID and the item's index, so you can safely retry
+   * the batch as long as you don't change it.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 3 [json_name = "options"];</code>

@@ -25,8 +25,9 @@ public enum BlindWrite
   BLIND_WRITE_UNSPECIFIED(0),
   /**
    * <pre>
-   * Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
-   * puts leave one value, and two concurrent puts leave both.
+   * Replaces the versions on the coordinating replica, without reading from the other replicas first. A version
+   * that hasn't reached that replica yet survives as a sibling. This can happen with concurrent puts, and also with
+   * sequential puts if the replica missed the first one. To replace exactly the versions that you read, pass a context.
    * </pre>
    *
    * <code>BLIND_WRITE_OVERWRITE = 1;</code>
@@ -71,8 +72,9 @@ public enum BlindWrite
   public static final int BLIND_WRITE_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * Replaces the versions on the coordinating replica, without reading from the other replicas first. Two sequential
-   * puts leave one value, and two concurrent puts leave both.
+   * Replaces the versions on the coordinating replica, without reading from the other replicas first. A version
+   * that hasn't reached that replica yet survives as a sibling. This can happen with concurrent puts, and also with
+   * sequential puts if the replica missed the first one. To replace exactly the versions that you read, pass a context.
    * </pre>
    *
    * <code>BLIND_WRITE_OVERWRITE = 1;</code>

@@ -111,7 +111,8 @@ private static final long serialVersionUID = 0L;
   private int replication_ = 0;
   /**
    * <pre>
-   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
+   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+   * fewer than 3.
    * </pre>
    *
    * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -178,7 +179,7 @@ private static final long serialVersionUID = 0L;
   private int defaultHandoff_ = 0;
   /**
    * <pre>
-   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
    * `HANDOFF_STRICT`.
    * </pre>
    *
@@ -190,7 +191,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
    * `HANDOFF_STRICT`.
    * </pre>
    *
@@ -206,7 +207,7 @@ private static final long serialVersionUID = 0L;
   private int defaultDurability_ = 0;
   /**
    * <pre>
-   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+   * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -217,7 +218,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+   * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -284,7 +285,7 @@ private static final long serialVersionUID = 0L;
   private int warnSiblings_ = 0;
   /**
    * <pre>
-   * The number of siblings of one key at which the node starts to warn. Default: 25.
+   * The sibling count at which the node starts logging warnings about a key. Default: 25.
    * </pre>
    *
    * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -299,8 +300,8 @@ private static final long serialVersionUID = 0L;
   private int maxSiblings_ = 0;
   /**
    * <pre>
-   * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-   * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+   * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+   * The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
    * </pre>
    *
    * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -1029,7 +1030,8 @@ private static final long serialVersionUID = 0L;
     private int replication_ ;
     /**
      * <pre>
-     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
+     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+     * fewer than 3.
      * </pre>
      *
      * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -1041,7 +1043,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
+     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+     * fewer than 3.
      * </pre>
      *
      * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -1057,7 +1060,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
+     * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+     * fewer than 3.
      * </pre>
      *
      * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -1217,7 +1221,7 @@ private static final long serialVersionUID = 0L;
     private int defaultHandoff_ = 0;
     /**
      * <pre>
-     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
      * `HANDOFF_STRICT`.
      * </pre>
      *
@@ -1229,7 +1233,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
      * `HANDOFF_STRICT`.
      * </pre>
      *
@@ -1245,7 +1249,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
      * `HANDOFF_STRICT`.
      * </pre>
      *
@@ -1259,7 +1263,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
      * `HANDOFF_STRICT`.
      * </pre>
      *
@@ -1277,7 +1281,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+     * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
      * `HANDOFF_STRICT`.
      * </pre>
      *
@@ -1294,7 +1298,7 @@ private static final long serialVersionUID = 0L;
     private int defaultDurability_ = 0;
     /**
      * <pre>
-     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+     * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1305,7 +1309,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+     * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1320,7 +1324,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+     * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1333,7 +1337,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+     * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1350,7 +1354,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+     * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
      * </pre>
      *
      * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -1510,7 +1514,7 @@ private static final long serialVersionUID = 0L;
     private int warnSiblings_ ;
     /**
      * <pre>
-     * The number of siblings of one key at which the node starts to warn. Default: 25.
+     * The sibling count at which the node starts logging warnings about a key. Default: 25.
      * </pre>
      *
      * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -1522,7 +1526,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of siblings of one key at which the node starts to warn. Default: 25.
+     * The sibling count at which the node starts logging warnings about a key. Default: 25.
      * </pre>
      *
      * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -1538,7 +1542,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of siblings of one key at which the node starts to warn. Default: 25.
+     * The sibling count at which the node starts logging warnings about a key. Default: 25.
      * </pre>
      *
      * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -1554,8 +1558,8 @@ private static final long serialVersionUID = 0L;
     private int maxSiblings_ ;
     /**
      * <pre>
-     * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-     * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+     * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+     * The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
      * </pre>
      *
      * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -1567,8 +1571,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-     * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+     * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+     * The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
      * </pre>
      *
      * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>
@@ -1584,8 +1588,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-     * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+     * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+     * The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
      * </pre>
      *
      * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>

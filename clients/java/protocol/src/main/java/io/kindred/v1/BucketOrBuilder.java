@@ -32,7 +32,8 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if there are fewer.
+   * The replication factor (N), from 1 to the number of nodes. Default: 3, or the number of nodes if the cluster has
+   * fewer than 3.
    * </pre>
    *
    * <code>uint32 replication = 2 [json_name = "replication"];</code>
@@ -80,7 +81,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
    * `HANDOFF_STRICT`.
    * </pre>
    *
@@ -90,7 +91,7 @@ public interface BucketOrBuilder extends
   int getDefaultHandoffValue();
   /**
    * <pre>
-   * Whether fallback nodes count toward the consistency level, for writes that don't specify it. Default:
+   * Whether fallback nodes count toward the consistency level of writes that don't set `WriteOptions.handoff`. Default:
    * `HANDOFF_STRICT`.
    * </pre>
    *
@@ -101,7 +102,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+   * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -110,7 +111,7 @@ public interface BucketOrBuilder extends
   int getDefaultDurabilityValue();
   /**
    * <pre>
-   * The durability of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
+   * The durability level of writes that don't specify one. Default: `DURABILITY_SYNC_QUORUM`.
    * </pre>
    *
    * <code>.kindred.v1.Durability default_durability = 7 [json_name = "defaultDurability"];</code>
@@ -158,7 +159,7 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The number of siblings of one key at which the node starts to warn. Default: 25.
+   * The sibling count at which the node starts logging warnings about a key. Default: 25.
    * </pre>
    *
    * <code>uint32 warn_siblings = 12 [json_name = "warnSiblings"];</code>
@@ -168,8 +169,8 @@ public interface BucketOrBuilder extends
 
   /**
    * <pre>
-   * The maximum number of siblings of one key. A client write that would exceed it fails with `TOO_MANY_SIBLINGS`. The
-   * limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
+   * The maximum number of siblings per key. A client write that would exceed this limit fails with `TOO_MANY_SIBLINGS`.
+   * The limit doesn't apply to repairs or to a write that resolves the conflict. Default: 100.
    * </pre>
    *
    * <code>uint32 max_siblings = 13 [json_name = "maxSiblings"];</code>

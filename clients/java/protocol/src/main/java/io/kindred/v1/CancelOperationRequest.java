@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-   * has already ended has no effect.
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+   * operation that has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -80,8 +80,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-   * has already ended has no effect.
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+   * operation that has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -405,8 +405,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-     * has already ended has no effect.
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+     * operation that has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -426,8 +426,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-     * has already ended has no effect.
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+     * operation that has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -448,8 +448,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-     * has already ended has no effect.
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+     * operation that has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -466,8 +466,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-     * has already ended has no effect.
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+     * operation that has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -481,8 +481,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-     * has already ended has no effect.
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+     * operation that has already ended has no effect.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>

@@ -12,8 +12,8 @@ public interface CancelOperationRequestOrBuilder extends
 
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-   * has already ended has no effect.
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+   * operation that has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -22,8 +22,8 @@ public interface CancelOperationRequestOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an operation that
-   * has already ended has no effect.
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`). Canceling an
+   * operation that has already ended has no effect.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
- * change two separate fields.
+ * One change to a CRDT. A field is identified by its name and its type, so a `count` and an `assign` with the same path
+ * affect two separate fields.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Change}
@@ -119,8 +119,8 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -132,8 +132,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -144,8 +144,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -157,8 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -173,7 +173,7 @@ private static final long serialVersionUID = 0L;
   public static final int COUNT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * Adds this amount to a counter. A negative amount subtracts.
+   * Adds this amount to a counter. Use a negative amount to decrement the counter.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -185,7 +185,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Adds this amount to a counter. A negative amount subtracts.
+   * Adds this amount to a counter. Use a negative amount to decrement the counter.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -231,7 +231,7 @@ private static final long serialVersionUID = 0L;
   public static final int AT_LEAST_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * Raises a maximum to this number if it is currently smaller.
+   * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -243,7 +243,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Raises a maximum to this number if it is currently smaller.
+   * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -260,7 +260,7 @@ private static final long serialVersionUID = 0L;
   public static final int AT_MOST_FIELD_NUMBER = 5;
   /**
    * <pre>
-   * Lowers a minimum to this number if it is currently larger.
+   * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -272,7 +272,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Lowers a minimum to this number if it is currently larger.
+   * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -289,7 +289,7 @@ private static final long serialVersionUID = 0L;
   public static final int FLAG_FIELD_NUMBER = 6;
   /**
    * <pre>
-   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+   * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -301,7 +301,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+   * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -404,7 +404,7 @@ private static final long serialVersionUID = 0L;
   public static final int ONCE_SET_FIELD_NUMBER = 11;
   /**
    * <pre>
-   * Adds or removes members of a set in which a removed member can never be added again.
+   * Adds or removes members of a two-phase set, in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -416,7 +416,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Adds or removes members of a set in which a removed member can never be added again.
+   * Adds or removes members of a two-phase set, in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -431,7 +431,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Adds or removes members of a set in which a removed member can never be added again.
+   * Adds or removes members of a two-phase set, in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -447,8 +447,8 @@ private static final long serialVersionUID = 0L;
   public static final int REMOVE_FIELD_NUMBER = 12;
   /**
    * <pre>
-   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-   * Must be true if set.
+   * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+   * removal. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -460,8 +460,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-   * Must be true if set.
+   * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+   * removal. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -478,8 +478,8 @@ private static final long serialVersionUID = 0L;
   public static final int RUNNING_TOTAL_FIELD_NUMBER = 13;
   /**
    * <pre>
-   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-   * counted twice. It is available only in linearizable buckets.
+   * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+   * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -491,8 +491,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-   * counted twice. It is available only in linearizable buckets.
+   * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+   * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -507,8 +507,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-   * counted twice. It is available only in linearizable buckets.
+   * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+   * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -867,8 +867,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One change to a CRDT. A field is identified by its name and its type, so `count` and `assign` with the same path
-   * change two separate fields.
+   * One change to a CRDT. A field is identified by its name and its type, so a `count` and an `assign` with the same path
+   * affect two separate fields.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Change}
@@ -1177,8 +1177,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1191,8 +1191,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1203,8 +1203,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1216,8 +1216,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1230,8 +1230,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1250,8 +1250,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1269,8 +1269,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1288,8 +1288,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1304,8 +1304,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-     * each. Default: empty, which changes the key's top-level value.
+     * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+     * bytes each. Default: empty, which refers to the key's top-level value.
      * </pre>
      *
      * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -1325,7 +1325,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Adds this amount to a counter. A negative amount subtracts.
+     * Adds this amount to a counter. Use a negative amount to decrement the counter.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1336,7 +1336,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds this amount to a counter. A negative amount subtracts.
+     * Adds this amount to a counter. Use a negative amount to decrement the counter.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1350,7 +1350,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds this amount to a counter. A negative amount subtracts.
+     * Adds this amount to a counter. Use a negative amount to decrement the counter.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1366,7 +1366,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds this amount to a counter. A negative amount subtracts.
+     * Adds this amount to a counter. Use a negative amount to decrement the counter.
      * </pre>
      *
      * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -1441,7 +1441,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Raises a maximum to this number if it is currently smaller.
+     * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1452,7 +1452,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Raises a maximum to this number if it is currently smaller.
+     * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1466,7 +1466,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Raises a maximum to this number if it is currently smaller.
+     * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1482,7 +1482,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Raises a maximum to this number if it is currently smaller.
+     * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
      * </pre>
      *
      * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -1499,7 +1499,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Lowers a minimum to this number if it is currently larger.
+     * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1510,7 +1510,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Lowers a minimum to this number if it is currently larger.
+     * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1524,7 +1524,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Lowers a minimum to this number if it is currently larger.
+     * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1540,7 +1540,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Lowers a minimum to this number if it is currently larger.
+     * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
      * </pre>
      *
      * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -1557,7 +1557,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+     * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1568,7 +1568,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+     * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1582,7 +1582,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+     * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1598,7 +1598,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+     * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
      * </pre>
      *
      * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -1969,7 +1969,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.SetChange, io.kindred.v1.SetChange.Builder, io.kindred.v1.SetChangeOrBuilder> onceSetBuilder_;
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -1981,7 +1981,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2003,7 +2003,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2021,7 +2021,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2039,7 +2039,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2066,7 +2066,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2089,7 +2089,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2099,7 +2099,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2117,7 +2117,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds or removes members of a set in which a removed member can never be added again.
+     * Adds or removes members of a two-phase set, in which a removed member can never be added again.
      * </pre>
      *
      * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -2143,8 +2143,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-     * Must be true if set.
+     * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+     * removal. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2155,8 +2155,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-     * Must be true if set.
+     * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+     * removal. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2170,8 +2170,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-     * Must be true if set.
+     * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+     * removal. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2187,8 +2187,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-     * Must be true if set.
+     * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+     * removal. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -2207,8 +2207,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.RunningTotal, io.kindred.v1.RunningTotal.Builder, io.kindred.v1.RunningTotalOrBuilder> runningTotalBuilder_;
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2220,8 +2220,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2243,8 +2243,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2262,8 +2262,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2281,8 +2281,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2309,8 +2309,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2333,8 +2333,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2344,8 +2344,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -2363,8 +2363,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-     * counted twice. It is available only in linearizable buckets.
+     * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+     * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
      * </pre>
      *
      * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>

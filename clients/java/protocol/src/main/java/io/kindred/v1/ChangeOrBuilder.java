@@ -12,8 +12,8 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -23,8 +23,8 @@ public interface ChangeOrBuilder extends
       getPathList();
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -33,8 +33,8 @@ public interface ChangeOrBuilder extends
   int getPathCount();
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -44,8 +44,8 @@ public interface ChangeOrBuilder extends
   java.lang.String getPath(int index);
   /**
    * <pre>
-   * The path of the field to change, from the outermost name to the innermost. It has up to 8 names of 1 to 255 bytes
-   * each. Default: empty, which changes the key's top-level value.
+   * The path of the field to change, from the outermost name to the innermost. A path has up to 8 names of 1 to 255
+   * bytes each. Default: empty, which refers to the key's top-level value.
    * </pre>
    *
    * <code>repeated string path = 1 [json_name = "path"];</code>
@@ -57,7 +57,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Adds this amount to a counter. A negative amount subtracts.
+   * Adds this amount to a counter. Use a negative amount to decrement the counter.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -66,7 +66,7 @@ public interface ChangeOrBuilder extends
   boolean hasCount();
   /**
    * <pre>
-   * Adds this amount to a counter. A negative amount subtracts.
+   * Adds this amount to a counter. Use a negative amount to decrement the counter.
    * </pre>
    *
    * <code>sint64 count = 2 [json_name = "count", jstype = JS_STRING];</code>
@@ -95,7 +95,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Raises a maximum to this number if it is currently smaller.
+   * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -104,7 +104,7 @@ public interface ChangeOrBuilder extends
   boolean hasAtLeast();
   /**
    * <pre>
-   * Raises a maximum to this number if it is currently smaller.
+   * Updates a field that tracks a maximum. The field is set to this number if its current value is smaller.
    * </pre>
    *
    * <code>sint64 at_least = 4 [json_name = "atLeast", jstype = JS_STRING];</code>
@@ -114,7 +114,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Lowers a minimum to this number if it is currently larger.
+   * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -123,7 +123,7 @@ public interface ChangeOrBuilder extends
   boolean hasAtMost();
   /**
    * <pre>
-   * Lowers a minimum to this number if it is currently larger.
+   * Updates a field that tracks a minimum. The field is set to this number if its current value is larger.
    * </pre>
    *
    * <code>sint64 at_most = 5 [json_name = "atMost", jstype = JS_STRING];</code>
@@ -133,7 +133,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+   * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -142,7 +142,7 @@ public interface ChangeOrBuilder extends
   boolean hasFlag();
   /**
    * <pre>
-   * Enables or disables a flag. If both happen concurrently, the flag is enabled.
+   * Enables or disables a flag. If a flag is enabled and disabled concurrently, it ends up enabled.
    * </pre>
    *
    * <code>bool flag = 6 [json_name = "flag"];</code>
@@ -206,7 +206,7 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Adds or removes members of a set in which a removed member can never be added again.
+   * Adds or removes members of a two-phase set, in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -215,7 +215,7 @@ public interface ChangeOrBuilder extends
   boolean hasOnceSet();
   /**
    * <pre>
-   * Adds or removes members of a set in which a removed member can never be added again.
+   * Adds or removes members of a two-phase set, in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -224,7 +224,7 @@ public interface ChangeOrBuilder extends
   io.kindred.v1.SetChange getOnceSet();
   /**
    * <pre>
-   * Adds or removes members of a set in which a removed member can never be added again.
+   * Adds or removes members of a two-phase set, in which a removed member can never be added again.
    * </pre>
    *
    * <code>.kindred.v1.SetChange once_set = 11 [json_name = "onceSet"];</code>
@@ -233,8 +233,8 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-   * Must be true if set.
+   * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+   * removal. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -243,8 +243,8 @@ public interface ChangeOrBuilder extends
   boolean hasRemove();
   /**
    * <pre>
-   * Removes everything under `path`, which is required for this change. A concurrent change wins over the removal.
-   * Must be true if set.
+   * Removes everything under `path`. The path must not be empty. A concurrent change takes precedence over the
+   * removal. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool remove = 12 [json_name = "remove"];</code>
@@ -254,8 +254,8 @@ public interface ChangeOrBuilder extends
 
   /**
    * <pre>
-   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-   * counted twice. It is available only in linearizable buckets.
+   * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+   * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -264,8 +264,8 @@ public interface ChangeOrBuilder extends
   boolean hasRunningTotal();
   /**
    * <pre>
-   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-   * counted twice. It is available only in linearizable buckets.
+   * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+   * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>
@@ -274,8 +274,8 @@ public interface ChangeOrBuilder extends
   io.kindred.v1.RunningTotal getRunningTotal();
   /**
    * <pre>
-   * Adds to the `count` counter the part of this client's total that has not been added yet, so that nothing is
-   * counted twice. It is available only in linearizable buckets.
+   * Reports this client's running total for the `count` counter. The server adds only the amount that it has not
+   * already counted, so nothing is counted twice. This change is available only in linearizable buckets.
    * </pre>
    *
    * <code>.kindred.v1.RunningTotal running_total = 13 [json_name = "runningTotal"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
- * Conditions are available only in linearizable buckets.
+ * A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
+ * atomically. Conditions are available only in linearizable buckets.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Condition}
@@ -102,7 +102,7 @@ private static final long serialVersionUID = 0L;
   public static final int ABSENT_FIELD_NUMBER = 1;
   /**
    * <pre>
-   * Requires that the key was never written, was deleted or has expired. Must be true if set.
+   * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -114,7 +114,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Requires that the key was never written, was deleted or has expired. Must be true if set.
+   * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -131,7 +131,7 @@ private static final long serialVersionUID = 0L;
   public static final int PRESENT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * Requires that the key has a value. Must be true if set.
+   * Requires that the key has a value. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -143,7 +143,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Requires that the key has a value. Must be true if set.
+   * Requires that the key has a value. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -160,9 +160,9 @@ private static final long serialVersionUID = 0L;
   public static final int REVISION_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-   * garbage-collected, the revision of an absent key may not match even though the key was not written.
+   * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+   * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+   * change the revision of an absent key even without a new write.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -174,9 +174,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-   * garbage-collected, the revision of an absent key may not match even though the key was not written.
+   * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+   * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+   * change the revision of an absent key even without a new write.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -193,8 +193,8 @@ private static final long serialVersionUID = 0L;
   public static final int DATA_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-   * and then changed back. The limit is `Bucket.max_value_bytes`.
+   * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+   * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>
@@ -206,8 +206,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-   * and then changed back. The limit is `Bucket.max_value_bytes`.
+   * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+   * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>
@@ -453,8 +453,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A test that must be true for a write to be applied. Kindred checks the condition and writes the key atomically.
-   * Conditions are available only in linearizable buckets.
+   * A requirement that the key must meet for a write to be applied. Kindred checks the condition and writes the key
+   * atomically. Conditions are available only in linearizable buckets.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Condition}
@@ -644,7 +644,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Requires that the key was never written, was deleted or has expired. Must be true if set.
+     * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -655,7 +655,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key was never written, was deleted or has expired. Must be true if set.
+     * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -669,7 +669,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key was never written, was deleted or has expired. Must be true if set.
+     * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -685,7 +685,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key was never written, was deleted or has expired. Must be true if set.
+     * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -702,7 +702,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Requires that the key has a value. Must be true if set.
+     * Requires that the key has a value. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -713,7 +713,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key has a value. Must be true if set.
+     * Requires that the key has a value. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -727,7 +727,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key has a value. Must be true if set.
+     * Requires that the key has a value. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -743,7 +743,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key has a value. Must be true if set.
+     * Requires that the key has a value. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool present = 2 [json_name = "present"];</code>
@@ -760,9 +760,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-     * garbage-collected, the revision of an absent key may not match even though the key was not written.
+     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+     * change the revision of an absent key even without a new write.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -773,9 +773,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-     * garbage-collected, the revision of an absent key may not match even though the key was not written.
+     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+     * change the revision of an absent key even without a new write.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -789,9 +789,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-     * garbage-collected, the revision of an absent key may not match even though the key was not written.
+     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+     * change the revision of an absent key even without a new write.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -807,9 +807,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-     * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-     * garbage-collected, the revision of an absent key may not match even though the key was not written.
+     * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+     * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+     * change the revision of an absent key even without a new write.
      * </pre>
      *
      * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -826,8 +826,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-     * and then changed back. The limit is `Bucket.max_value_bytes`.
+     * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+     * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>
@@ -838,8 +838,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-     * and then changed back. The limit is `Bucket.max_value_bytes`.
+     * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+     * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>
@@ -853,8 +853,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-     * and then changed back. The limit is `Bucket.max_value_bytes`.
+     * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+     * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>
@@ -870,8 +870,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-     * and then changed back. The limit is `Bucket.max_value_bytes`.
+     * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+     * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
      * </pre>
      *
      * <code>bytes data = 4 [json_name = "data"];</code>

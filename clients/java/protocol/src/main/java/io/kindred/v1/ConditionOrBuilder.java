@@ -12,7 +12,7 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * Requires that the key was never written, was deleted or has expired. Must be true if set.
+   * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -21,7 +21,7 @@ public interface ConditionOrBuilder extends
   boolean hasAbsent();
   /**
    * <pre>
-   * Requires that the key was never written, was deleted or has expired. Must be true if set.
+   * Requires that the key was never written, was deleted, or has expired. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool absent = 1 [json_name = "absent"];</code>
@@ -31,7 +31,7 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * Requires that the key has a value. Must be true if set.
+   * Requires that the key has a value. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -40,7 +40,7 @@ public interface ConditionOrBuilder extends
   boolean hasPresent();
   /**
    * <pre>
-   * Requires that the key has a value. Must be true if set.
+   * Requires that the key has a value. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool present = 2 [json_name = "present"];</code>
@@ -50,9 +50,9 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-   * garbage-collected, the revision of an absent key may not match even though the key was not written.
+   * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+   * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+   * change the revision of an absent key even without a new write.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -61,9 +61,9 @@ public interface ConditionOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * Requires that the key has not been written since the response that returned this revision. Use 0 to require that
-   * the key was never written. To test a key that you read as absent, use `absent` instead: after old tombstones are
-   * garbage-collected, the revision of an absent key may not match even though the key was not written.
+   * Requires that the key has not been written since this revision was returned. Use 0 to require that the key was
+   * never written. If the key was absent when you read it, use `absent` instead. Tombstone garbage collection can
+   * change the revision of an absent key even without a new write.
    * </pre>
    *
    * <code>uint64 revision = 3 [json_name = "revision"];</code>
@@ -73,8 +73,8 @@ public interface ConditionOrBuilder extends
 
   /**
    * <pre>
-   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-   * and then changed back. The limit is `Bucket.max_value_bytes`.
+   * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+   * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>
@@ -83,8 +83,8 @@ public interface ConditionOrBuilder extends
   boolean hasData();
   /**
    * <pre>
-   * Requires that the key's current `Value.data` equals these bytes. The test doesn't detect a value that was changed
-   * and then changed back. The limit is `Bucket.max_value_bytes`.
+   * Requires that the key's current `Value.data` equals these bytes. This condition doesn't detect a value that was
+   * changed and then changed back. The maximum size is `Bucket.max_value_bytes`.
    * </pre>
    *
    * <code>bytes data = 4 [json_name = "data"];</code>

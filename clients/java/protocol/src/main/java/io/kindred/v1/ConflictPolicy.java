@@ -33,7 +33,7 @@ public enum ConflictPolicy
   CONFLICT_POLICY_SIBLINGS(1),
   /**
    * <pre>
-   * Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+   * Keeps only the version with the latest `Version.written_at` and discards the other concurrent writes. All nodes
    * break ties in the same way.
    * </pre>
    *
@@ -42,7 +42,7 @@ public enum ConflictPolicy
   CONFLICT_POLICY_LAST_WRITE_WINS(2),
   /**
    * <pre>
-   * Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+   * Prevents conflicts: every operation on a key takes effect at a single instant, and writes can be conditional.
    * Operations require a majority of the key's replicas.
    * </pre>
    *
@@ -79,7 +79,7 @@ public enum ConflictPolicy
   public static final int CONFLICT_POLICY_SIBLINGS_VALUE = 1;
   /**
    * <pre>
-   * Keeps only the version with the latest `Version.written_at`, so the other concurrent writes are lost. All nodes
+   * Keeps only the version with the latest `Version.written_at` and discards the other concurrent writes. All nodes
    * break ties in the same way.
    * </pre>
    *
@@ -88,7 +88,7 @@ public enum ConflictPolicy
   public static final int CONFLICT_POLICY_LAST_WRITE_WINS_VALUE = 2;
   /**
    * <pre>
-   * Prevents conflicts: every operation on a key takes effect at one instant, and writes can have conditions.
+   * Prevents conflicts: every operation on a key takes effect at a single instant, and writes can be conditional.
    * Operations require a majority of the key's replicas.
    * </pre>
    *

@@ -8,13 +8,14 @@ package io.kindred.v1;
 /**
  * <pre>
  * How many of a key's N replicas must respond before the coordinator responds to the client. N is `Bucket.replication`.
- * A write is always sent to all N replicas, whatever its level.
+ * A write is always sent to all N replicas, regardless of its consistency level.
  *
  * A read and a write overlap in at least one replica if their replica counts add up to more than N, as they do when
- * both use `QUORUM`. A level that requires more than N replicas fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+ * both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
+ * (`INVALID_REQUEST`).
  *
- * Kindred currently treats a cluster as a single data center, so `LOCAL_ONE` is the same as `ONE`, and `LOCAL_QUORUM`
- * and `EACH_QUORUM` are the same as `QUORUM`.
+ * Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
+ * `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ConsistencyLevel}
@@ -32,8 +33,8 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_UNSPECIFIED(0),
   /**
    * <pre>
-   * One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
-   * writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * One replica, or one node that durably stores a hint for an unavailable replica. This level is valid only for
+   * writes. A read at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_ANY = 1;</code>
@@ -106,9 +107,9 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_EACH_QUORUM(9),
   /**
    * <pre>
-   * The operation takes effect at one instant between its request and its response. Every operation in a linearizable
-   * bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
-   * buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * The operation takes effect at a single instant between its request and its response. Every operation in a
+   * linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
+   * as equivalent. In other buckets, a request at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LINEARIZABLE = 10;</code>
@@ -136,8 +137,8 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * One replica, or one hint that another node has stored durably for an unavailable replica. This level is only for
-   * writes. A read fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * One replica, or one node that durably stores a hint for an unavailable replica. This level is valid only for
+   * writes. A read at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_ANY = 1;</code>
@@ -210,9 +211,9 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_EACH_QUORUM_VALUE = 9;
   /**
    * <pre>
-   * The operation takes effect at one instant between its request and its response. Every operation in a linearizable
-   * bucket has this guarantee. Such buckets accept only this level and `QUORUM`, which means the same there. In other
-   * buckets, this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
+   * The operation takes effect at a single instant between its request and its response. Every operation in a
+   * linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
+   * as equivalent. In other buckets, a request at this level fails with `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LINEARIZABLE = 10;</code>

@@ -136,9 +136,9 @@ private static final long serialVersionUID = 0L;
   public static final int CONTEXT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -150,9 +150,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -322,9 +322,9 @@ private static final long serialVersionUID = 0L;
   private boolean keepsLater_ = false;
   /**
    * <pre>
-   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-   * buckets, a deletion with a context always preserves later writes. Default: false.
+   * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+   * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+   * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -336,9 +336,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-   * buckets, a deletion with a context always preserves later writes. Default: false.
+   * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+   * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+   * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1051,9 +1051,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1064,9 +1064,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1080,9 +1080,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1098,9 +1098,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1589,9 +1589,9 @@ private static final long serialVersionUID = 0L;
     private boolean keepsLater_ ;
     /**
      * <pre>
-     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-     * buckets, a deletion with a context always preserves later writes. Default: false.
+     * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+     * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+     * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1603,9 +1603,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-     * buckets, a deletion with a context always preserves later writes. Default: false.
+     * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+     * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+     * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1617,9 +1617,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-     * buckets, a deletion with a context always preserves later writes. Default: false.
+     * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+     * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+     * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -1635,9 +1635,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-     * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-     * buckets, a deletion with a context always preserves later writes. Default: false.
+     * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+     * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+     * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
      * </pre>
      *
      * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>

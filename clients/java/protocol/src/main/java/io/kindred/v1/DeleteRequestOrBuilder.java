@@ -39,9 +39,9 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -50,9 +50,9 @@ public interface DeleteRequestOrBuilder extends
   boolean hasContext();
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -169,9 +169,9 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-   * buckets, a deletion with a context always preserves later writes. Default: false.
+   * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+   * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+   * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>
@@ -180,9 +180,9 @@ public interface DeleteRequestOrBuilder extends
   boolean hasKeepsLater();
   /**
    * <pre>
-   * In a last-write-wins bucket, gives the deletion a timestamp just after the versions that `context` covers. Any
-   * later write then survives, even one from a node whose clock is behind. This option requires a context. In other
-   * buckets, a deletion with a context always preserves later writes. Default: false.
+   * Whether to backdate a deletion in a last-write-wins bucket to just after the versions that `context` covers. Any
+   * later write then survives the deletion, even if it comes from a node whose clock is behind. This option requires a
+   * context. In other buckets, a deletion with a context always preserves later writes. Default: false.
    * </pre>
    *
    * <code>optional bool keeps_later = 7 [json_name = "keepsLater"];</code>

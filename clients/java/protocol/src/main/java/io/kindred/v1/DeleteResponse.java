@@ -85,8 +85,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-   * creates the key again. If the deletion was not applied, the context covers the current state.
+   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+   * re-create the key. If the deletion was not applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -139,7 +139,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the deletion had been replicated when the server responded.
+   * The replication status of the deletion at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -151,7 +151,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the deletion had been replicated when the server responded.
+   * The replication status of the deletion at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -163,7 +163,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the deletion had been replicated when the server responded.
+   * The replication status of the deletion at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -215,8 +215,8 @@ private static final long serialVersionUID = 0L;
   private int versionsHeld_ = 0;
   /**
    * <pre>
-   * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-   * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+   * The number of versions, including this deletion, that a read from the coordinating replica would have returned
+   * right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
    * `PutResponse.versions_held`.
    * </pre>
    *
@@ -817,8 +817,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-     * creates the key again. If the deletion was not applied, the context covers the current state.
+     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+     * re-create the key. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -830,8 +830,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-     * creates the key again. If the deletion was not applied, the context covers the current state.
+     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+     * re-create the key. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -847,8 +847,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-     * creates the key again. If the deletion was not applied, the context covers the current state.
+     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+     * re-create the key. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1021,7 +1021,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1032,7 +1032,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1047,7 +1047,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1065,7 +1065,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1083,7 +1083,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1108,7 +1108,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1125,7 +1125,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1137,7 +1137,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1152,7 +1152,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the deletion had been replicated when the server responded.
+     * The replication status of the deletion at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -1329,8 +1329,8 @@ private static final long serialVersionUID = 0L;
     private int versionsHeld_ ;
     /**
      * <pre>
-     * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-     * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+     * The number of versions, including this deletion, that a read from the coordinating replica would have returned
+     * right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
      * `PutResponse.versions_held`.
      * </pre>
      *
@@ -1343,8 +1343,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-     * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+     * The number of versions, including this deletion, that a read from the coordinating replica would have returned
+     * right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
      * `PutResponse.versions_held`.
      * </pre>
      *
@@ -1361,8 +1361,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-     * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+     * The number of versions, including this deletion, that a read from the coordinating replica would have returned
+     * right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
      * `PutResponse.versions_held`.
      * </pre>
      *

@@ -31,8 +31,8 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to the put that
-   * creates the key again. If the deletion was not applied, the context covers the current state.
+   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+   * re-create the key. If the deletion was not applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -69,7 +69,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the deletion had been replicated when the server responded.
+   * The replication status of the deletion at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -78,7 +78,7 @@ public interface DeleteResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the deletion had been replicated when the server responded.
+   * The replication status of the deletion at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -87,7 +87,7 @@ public interface DeleteResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the deletion had been replicated when the server responded.
+   * The replication status of the deletion at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 4 [json_name = "report"];</code>
@@ -123,8 +123,8 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * The number of versions, including this deletion, that a read of the coordinating replica would have returned right
-   * after this write. A number greater than 1 means that a concurrent value survived the deletion. See
+   * The number of versions, including this deletion, that a read from the coordinating replica would have returned
+   * right after this write. A number greater than 1 means that a concurrent value survived the deletion. See
    * `PutResponse.versions_held`.
    * </pre>
    *

@@ -57,6 +57,46 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
       internal_static_kindred_v1_GetNodeStatusResponse_GaugesEntry_fieldAccessorTable;
   static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_GetClusterHealthRequest_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_GetClusterHealthRequest_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_GetClusterHealthResponse_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_GetClusterHealthResponse_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_MemberHealth_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_MemberHealth_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_MemberHealth_GaugesEntry_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_MemberHealth_GaugesEntry_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_Alarm_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_Alarm_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_PeerView_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_PeerView_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_MemberCounters_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_MemberCounters_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_LatencyBucket_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_LatencyBucket_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
     internal_static_kindred_v1_GetHotSpotsRequest_descriptor;
   static final 
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
@@ -96,66 +136,110 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
   static {
     java.lang.String[] descriptorData = {
       "\n\033kindred/v1/diagnostic.proto\022\nkindred.v" +
-      "1\032\036google/protobuf/duration.proto\032\031kindr" +
-      "ed/v1/topology.proto\032\026kindred/v1/types.p" +
-      "roto\"Y\n\021InspectKeyRequest\022!\n\003key\030\001 \001(\0132\017" +
-      ".kindred.v1.KeyR\003key\022!\n\014include_data\030\002 \001" +
-      "(\010R\013includeData\"\230\001\n\022InspectKeyResponse\0223" +
-      "\n\010replicas\030\001 \003(\0132\027.kindred.v1.ReplicaVie" +
-      "wR\010replicas\022+\n\006merged\030\002 \003(\0132\023.kindred.v1" +
-      ".VersionR\006merged\022 \n\013explanation\030\003 \001(\tR\013e" +
-      "xplanation\"\273\002\n\013ReplicaView\022\027\n\007node_id\030\001 " +
-      "\001(\tR\006nodeId\022\022\n\004home\030\002 \001(\010R\004home\022+\n\005state" +
-      "\030\003 \001(\0162\025.kindred.v1.NodeStateR\005state\022/\n\010" +
-      "versions\030\004 \003(\0132\023.kindred.v1.VersionR\010ver" +
-      "sions\022!\n\014context_text\030\005 \001(\tR\013contextText" +
-      "\022!\n\014stored_bytes\030\006 \001(\004R\013storedBytes\022,\n\005e" +
-      "rror\030\010 \001(\0132\026.kindred.v1.ItemStatusR\005erro" +
-      "r\022\030\n\007damaged\030\t \001(\010R\007damagedJ\004\010\007\020\010R\rpendi" +
-      "ng_hints\"%\n\024GetNodeStatusRequestJ\004\010\001\020\002R\007" +
-      "node_id\"\327\001\n\025GetNodeStatusResponse\022$\n\004nod" +
-      "e\030\001 \001(\0132\020.kindred.v1.NodeR\004node\022E\n\006gauge" +
-      "s\030\002 \003(\0132-.kindred.v1.GetNodeStatusRespon" +
-      "se.GaugesEntryR\006gauges\022\026\n\006alarms\030\003 \003(\tR\006" +
-      "alarms\0329\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003key\022" +
-      "\024\n\005value\030\002 \001(\004R\005value:\0028\001\"*\n\022GetHotSpots" +
-      "Request\022\024\n\005limit\030\001 \001(\rR\005limit\"\203\002\n\023GetHot" +
-      "SpotsResponse\0221\n\006period\030\001 \001(\0132\031.google.p" +
-      "rotobuf.DurationR\006period\0222\n\025operations_p" +
-      "er_second\030\002 \001(\001R\023operationsPerSecond\022&\n\004" +
-      "read\030\003 \003(\0132\022.kindred.v1.HotKeyR\004read\022,\n\007" +
-      "written\030\004 \003(\0132\022.kindred.v1.HotKeyR\007writt" +
-      "en\022/\n\007callers\030\005 \003(\0132\025.kindred.v1.HotCall" +
-      "erR\007callers\"_\n\006HotKey\022!\n\003key\030\001 \001(\0132\017.kin" +
-      "dred.v1.KeyR\003key\0222\n\025operations_per_secon" +
-      "d\030\002 \001(\001R\023operationsPerSecond\"S\n\tHotCalle" +
-      "r\022\022\n\004name\030\001 \001(\tR\004name\0222\n\025operations_per_" +
-      "second\030\002 \001(\001R\023operationsPerSecond\"S\n\030Mea" +
-      "sureDivergenceRequest\022\026\n\006bucket\030\001 \001(\tR\006b" +
-      "ucket\022\037\n\013sample_keys\030\002 \001(\rR\nsampleKeys\"\332" +
-      "\001\n\031MeasureDivergenceResponse\022\030\n\007sampled\030" +
-      "\001 \001(\rR\007sampled\022\034\n\tdivergent\030\002 \001(\rR\tdiver" +
-      "gent\022\030\n\007unknown\030\003 \001(\rR\007unknown\022F\n\021oldest" +
-      "_divergence\030\004 \001(\0132\031.google.protobuf.Dura" +
-      "tionR\020oldestDivergence\022#\n\runanswered_by\030" +
-      "\005 \003(\tR\014unansweredBy2\350\002\n\021DiagnosticServic" +
-      "e\022K\n\nInspectKey\022\035.kindred.v1.InspectKeyR" +
-      "equest\032\036.kindred.v1.InspectKeyResponse\022T" +
-      "\n\rGetNodeStatus\022 .kindred.v1.GetNodeStat" +
-      "usRequest\032!.kindred.v1.GetNodeStatusResp" +
-      "onse\022N\n\013GetHotSpots\022\036.kindred.v1.GetHotS" +
-      "potsRequest\032\037.kindred.v1.GetHotSpotsResp" +
-      "onse\022`\n\021MeasureDivergence\022$.kindred.v1.M" +
-      "easureDivergenceRequest\032%.kindred.v1.Mea" +
-      "sureDivergenceResponseBi\n\rio.kindred.v1B" +
-      "\017DiagnosticProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\n" +
-      "Kindred\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013Ki" +
-      "ndred::V1b\006proto3"
+      "1\032\036google/protobuf/duration.proto\032\037googl" +
+      "e/protobuf/timestamp.proto\032\031kindred/v1/t" +
+      "opology.proto\032\026kindred/v1/types.proto\"Y\n" +
+      "\021InspectKeyRequest\022!\n\003key\030\001 \001(\0132\017.kindre" +
+      "d.v1.KeyR\003key\022!\n\014include_data\030\002 \001(\010R\013inc" +
+      "ludeData\"\230\001\n\022InspectKeyResponse\0223\n\010repli" +
+      "cas\030\001 \003(\0132\027.kindred.v1.ReplicaViewR\010repl" +
+      "icas\022+\n\006merged\030\002 \003(\0132\023.kindred.v1.Versio" +
+      "nR\006merged\022 \n\013explanation\030\003 \001(\tR\013explanat" +
+      "ion\"\273\002\n\013ReplicaView\022\027\n\007node_id\030\001 \001(\tR\006no" +
+      "deId\022\022\n\004home\030\002 \001(\010R\004home\022+\n\005state\030\003 \001(\0162" +
+      "\025.kindred.v1.NodeStateR\005state\022/\n\010version" +
+      "s\030\004 \003(\0132\023.kindred.v1.VersionR\010versions\022!" +
+      "\n\014context_text\030\005 \001(\tR\013contextText\022!\n\014sto" +
+      "red_bytes\030\006 \001(\004R\013storedBytes\022,\n\005error\030\010 " +
+      "\001(\0132\026.kindred.v1.ItemStatusR\005error\022\030\n\007da" +
+      "maged\030\t \001(\010R\007damagedJ\004\010\007\020\010R\rpending_hint" +
+      "s\"%\n\024GetNodeStatusRequestJ\004\010\001\020\002R\007node_id" +
+      "\"\327\001\n\025GetNodeStatusResponse\022$\n\004node\030\001 \001(\013" +
+      "2\020.kindred.v1.NodeR\004node\022E\n\006gauges\030\002 \003(\013" +
+      "2-.kindred.v1.GetNodeStatusResponse.Gaug" +
+      "esEntryR\006gauges\022\026\n\006alarms\030\003 \003(\tR\006alarms\032" +
+      "9\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005valu" +
+      "e\030\002 \001(\004R\005value:\0028\001\"4\n\027GetClusterHealthRe" +
+      "quest\022\031\n\010node_ids\030\001 \003(\tR\007nodeIds\"g\n\030GetC" +
+      "lusterHealthResponse\022\027\n\007node_id\030\001 \001(\tR\006n" +
+      "odeId\0222\n\007members\030\002 \003(\0132\030.kindred.v1.Memb" +
+      "erHealthR\007members\"\257\005\n\014MemberHealth\022\027\n\007no" +
+      "de_id\030\001 \001(\tR\006nodeId\022,\n\005error\030\002 \001(\0132\026.kin" +
+      "dred.v1.ItemStatusR\005error\0229\n\nstart_time\030" +
+      "\003 \001(\0132\032.google.protobuf.TimestampR\tstart" +
+      "Time\0221\n\006uptime\030\004 \001(\0132\031.google.protobuf.D" +
+      "urationR\006uptime\022<\n\006gauges\030\005 \003(\0132$.kindre" +
+      "d.v1.MemberHealth.GaugesEntryR\006gauges\022)\n" +
+      "\006alarms\030\006 \003(\0132\021.kindred.v1.AlarmR\006alarms" +
+      "\022*\n\005peers\030\007 \003(\0132\024.kindred.v1.PeerViewR\005p" +
+      "eers\0226\n\010counters\030\010 \001(\0132\032.kindred.v1.Memb" +
+      "erCountersR\010counters\0223\n\007latency\030\t \003(\0132\031." +
+      "kindred.v1.LatencyBucketR\007latency\022<\n\thot" +
+      "_spots\030\n \001(\0132\037.kindred.v1.GetHotSpotsRes" +
+      "ponseR\010hotSpots\022(\n\020disk_total_bytes\030\013 \001(" +
+      "\004R\016diskTotalBytes\022&\n\017disk_free_bytes\030\014 \001" +
+      "(\004R\rdiskFreeBytes\022\035\n\ndata_bytes\030\r \001(\004R\td" +
+      "ataBytes\0329\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003ke" +
+      "y\022\024\n\005value\030\002 \001(\004R\005value:\0028\001\"R\n\005Alarm\022\030\n\007" +
+      "problem\030\001 \001(\tR\007problem\022\026\n\006remedy\030\002 \001(\tR\006" +
+      "remedy\022\027\n\007peer_id\030\003 \001(\tR\006peerId\"\201\002\n\010Peer" +
+      "View\022\027\n\007node_id\030\001 \001(\tR\006nodeId\022+\n\005state\030\002" +
+      " \001(\0162\025.kindred.v1.NodeStateR\005state\022\020\n\003ph" +
+      "i\030\003 \001(\001R\003phi\022\024\n\005hints\030\004 \001(\004R\005hints\022=\n\rla" +
+      "st_sync_ago\030\005 \001(\0132\031.google.protobuf.Dura" +
+      "tionR\013lastSyncAgo\022!\n\014hints_stored\030\006 \001(\004R" +
+      "\013hintsStored\022%\n\016hints_replayed\030\007 \001(\004R\rhi" +
+      "ntsReplayed\"\245\002\n\016MemberCounters\022\024\n\005reads\030" +
+      "\001 \001(\004R\005reads\022\026\n\006writes\030\002 \001(\004R\006writes\022\026\n\006" +
+      "errors\030\003 \001(\004R\006errors\022!\n\014hints_stored\030\004 \001" +
+      "(\004R\013hintsStored\022%\n\016hints_replayed\030\005 \001(\004R" +
+      "\rhintsReplayed\022!\n\014read_repairs\030\006 \001(\004R\013re" +
+      "adRepairs\0220\n\024anti_entropy_repairs\030\007 \001(\004R" +
+      "\022antiEntropyRepairs\022.\n\023reads_with_siblin" +
+      "gs\030\010 \001(\004R\021readsWithSiblings\"a\n\rLatencyBu" +
+      "cket\022:\n\013upper_bound\030\001 \001(\0132\031.google.proto" +
+      "buf.DurationR\nupperBound\022\024\n\005count\030\002 \001(\004R" +
+      "\005count\"*\n\022GetHotSpotsRequest\022\024\n\005limit\030\001 " +
+      "\001(\rR\005limit\"\203\002\n\023GetHotSpotsResponse\0221\n\006pe" +
+      "riod\030\001 \001(\0132\031.google.protobuf.DurationR\006p" +
+      "eriod\0222\n\025operations_per_second\030\002 \001(\001R\023op" +
+      "erationsPerSecond\022&\n\004read\030\003 \003(\0132\022.kindre" +
+      "d.v1.HotKeyR\004read\022,\n\007written\030\004 \003(\0132\022.kin" +
+      "dred.v1.HotKeyR\007written\022/\n\007callers\030\005 \003(\013" +
+      "2\025.kindred.v1.HotCallerR\007callers\"_\n\006HotK" +
+      "ey\022!\n\003key\030\001 \001(\0132\017.kindred.v1.KeyR\003key\0222\n" +
+      "\025operations_per_second\030\002 \001(\001R\023operations" +
+      "PerSecond\"S\n\tHotCaller\022\022\n\004name\030\001 \001(\tR\004na" +
+      "me\0222\n\025operations_per_second\030\002 \001(\001R\023opera" +
+      "tionsPerSecond\"S\n\030MeasureDivergenceReque" +
+      "st\022\026\n\006bucket\030\001 \001(\tR\006bucket\022\037\n\013sample_key" +
+      "s\030\002 \001(\rR\nsampleKeys\"\332\001\n\031MeasureDivergenc" +
+      "eResponse\022\030\n\007sampled\030\001 \001(\rR\007sampled\022\034\n\td" +
+      "ivergent\030\002 \001(\rR\tdivergent\022\030\n\007unknown\030\003 \001" +
+      "(\rR\007unknown\022F\n\021oldest_divergence\030\004 \001(\0132\031" +
+      ".google.protobuf.DurationR\020oldestDiverge" +
+      "nce\022#\n\runanswered_by\030\005 \003(\tR\014unansweredBy" +
+      "2\307\003\n\021DiagnosticService\022K\n\nInspectKey\022\035.k" +
+      "indred.v1.InspectKeyRequest\032\036.kindred.v1" +
+      ".InspectKeyResponse\022T\n\rGetNodeStatus\022 .k" +
+      "indred.v1.GetNodeStatusRequest\032!.kindred" +
+      ".v1.GetNodeStatusResponse\022]\n\020GetClusterH" +
+      "ealth\022#.kindred.v1.GetClusterHealthReque" +
+      "st\032$.kindred.v1.GetClusterHealthResponse" +
+      "\022N\n\013GetHotSpots\022\036.kindred.v1.GetHotSpots" +
+      "Request\032\037.kindred.v1.GetHotSpotsResponse" +
+      "\022`\n\021MeasureDivergence\022$.kindred.v1.Measu" +
+      "reDivergenceRequest\032%.kindred.v1.Measure" +
+      "DivergenceResponseBi\n\rio.kindred.v1B\017Dia" +
+      "gnosticProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKind" +
+      "red\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013Kindre" +
+      "d::V1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
         new com.google.protobuf.Descriptors.FileDescriptor[] {
           com.google.protobuf.DurationProto.getDescriptor(),
+          com.google.protobuf.TimestampProto.getDescriptor(),
           io.kindred.v1.TopologyProto.getDescriptor(),
           io.kindred.v1.TypesProto.getDescriptor(),
         });
@@ -195,44 +279,93 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetNodeStatusResponse_GaugesEntry_descriptor,
         new java.lang.String[] { "Key", "Value", });
-    internal_static_kindred_v1_GetHotSpotsRequest_descriptor =
+    internal_static_kindred_v1_GetClusterHealthRequest_descriptor =
       getDescriptor().getMessageType(5);
+    internal_static_kindred_v1_GetClusterHealthRequest_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_GetClusterHealthRequest_descriptor,
+        new java.lang.String[] { "NodeIds", });
+    internal_static_kindred_v1_GetClusterHealthResponse_descriptor =
+      getDescriptor().getMessageType(6);
+    internal_static_kindred_v1_GetClusterHealthResponse_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_GetClusterHealthResponse_descriptor,
+        new java.lang.String[] { "NodeId", "Members", });
+    internal_static_kindred_v1_MemberHealth_descriptor =
+      getDescriptor().getMessageType(7);
+    internal_static_kindred_v1_MemberHealth_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_MemberHealth_descriptor,
+        new java.lang.String[] { "NodeId", "Error", "StartTime", "Uptime", "Gauges", "Alarms", "Peers", "Counters", "Latency", "HotSpots", "DiskTotalBytes", "DiskFreeBytes", "DataBytes", });
+    internal_static_kindred_v1_MemberHealth_GaugesEntry_descriptor =
+      internal_static_kindred_v1_MemberHealth_descriptor.getNestedType(0);
+    internal_static_kindred_v1_MemberHealth_GaugesEntry_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_MemberHealth_GaugesEntry_descriptor,
+        new java.lang.String[] { "Key", "Value", });
+    internal_static_kindred_v1_Alarm_descriptor =
+      getDescriptor().getMessageType(8);
+    internal_static_kindred_v1_Alarm_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_Alarm_descriptor,
+        new java.lang.String[] { "Problem", "Remedy", "PeerId", });
+    internal_static_kindred_v1_PeerView_descriptor =
+      getDescriptor().getMessageType(9);
+    internal_static_kindred_v1_PeerView_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_PeerView_descriptor,
+        new java.lang.String[] { "NodeId", "State", "Phi", "Hints", "LastSyncAgo", "HintsStored", "HintsReplayed", });
+    internal_static_kindred_v1_MemberCounters_descriptor =
+      getDescriptor().getMessageType(10);
+    internal_static_kindred_v1_MemberCounters_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_MemberCounters_descriptor,
+        new java.lang.String[] { "Reads", "Writes", "Errors", "HintsStored", "HintsReplayed", "ReadRepairs", "AntiEntropyRepairs", "ReadsWithSiblings", });
+    internal_static_kindred_v1_LatencyBucket_descriptor =
+      getDescriptor().getMessageType(11);
+    internal_static_kindred_v1_LatencyBucket_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_LatencyBucket_descriptor,
+        new java.lang.String[] { "UpperBound", "Count", });
+    internal_static_kindred_v1_GetHotSpotsRequest_descriptor =
+      getDescriptor().getMessageType(12);
     internal_static_kindred_v1_GetHotSpotsRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetHotSpotsRequest_descriptor,
         new java.lang.String[] { "Limit", });
     internal_static_kindred_v1_GetHotSpotsResponse_descriptor =
-      getDescriptor().getMessageType(6);
+      getDescriptor().getMessageType(13);
     internal_static_kindred_v1_GetHotSpotsResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetHotSpotsResponse_descriptor,
         new java.lang.String[] { "Period", "OperationsPerSecond", "Read", "Written", "Callers", });
     internal_static_kindred_v1_HotKey_descriptor =
-      getDescriptor().getMessageType(7);
+      getDescriptor().getMessageType(14);
     internal_static_kindred_v1_HotKey_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_HotKey_descriptor,
         new java.lang.String[] { "Key", "OperationsPerSecond", });
     internal_static_kindred_v1_HotCaller_descriptor =
-      getDescriptor().getMessageType(8);
+      getDescriptor().getMessageType(15);
     internal_static_kindred_v1_HotCaller_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_HotCaller_descriptor,
         new java.lang.String[] { "Name", "OperationsPerSecond", });
     internal_static_kindred_v1_MeasureDivergenceRequest_descriptor =
-      getDescriptor().getMessageType(9);
+      getDescriptor().getMessageType(16);
     internal_static_kindred_v1_MeasureDivergenceRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_MeasureDivergenceRequest_descriptor,
         new java.lang.String[] { "Bucket", "SampleKeys", });
     internal_static_kindred_v1_MeasureDivergenceResponse_descriptor =
-      getDescriptor().getMessageType(10);
+      getDescriptor().getMessageType(17);
     internal_static_kindred_v1_MeasureDivergenceResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_MeasureDivergenceResponse_descriptor,
         new java.lang.String[] { "Sampled", "Divergent", "Unknown", "OldestDivergence", "UnansweredBy", });
     descriptor.resolveAllFeaturesImmutable();
     com.google.protobuf.DurationProto.getDescriptor();
+    com.google.protobuf.TimestampProto.getDescriptor();
     io.kindred.v1.TopologyProto.getDescriptor();
     io.kindred.v1.TypesProto.getDescriptor();
   }

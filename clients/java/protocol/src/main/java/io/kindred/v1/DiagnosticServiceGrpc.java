@@ -77,6 +77,37 @@ public final class DiagnosticServiceGrpc {
     return getGetNodeStatusMethod;
   }
 
+  private static volatile io.grpc.MethodDescriptor<io.kindred.v1.GetClusterHealthRequest,
+      io.kindred.v1.GetClusterHealthResponse> getGetClusterHealthMethod;
+
+  @io.grpc.stub.annotations.RpcMethod(
+      fullMethodName = SERVICE_NAME + '/' + "GetClusterHealth",
+      requestType = io.kindred.v1.GetClusterHealthRequest.class,
+      responseType = io.kindred.v1.GetClusterHealthResponse.class,
+      methodType = io.grpc.MethodDescriptor.MethodType.UNARY)
+  public static io.grpc.MethodDescriptor<io.kindred.v1.GetClusterHealthRequest,
+      io.kindred.v1.GetClusterHealthResponse> getGetClusterHealthMethod() {
+    io.grpc.MethodDescriptor<io.kindred.v1.GetClusterHealthRequest, io.kindred.v1.GetClusterHealthResponse> getGetClusterHealthMethod;
+    if ((getGetClusterHealthMethod = DiagnosticServiceGrpc.getGetClusterHealthMethod) == null) {
+      synchronized (DiagnosticServiceGrpc.class) {
+        if ((getGetClusterHealthMethod = DiagnosticServiceGrpc.getGetClusterHealthMethod) == null) {
+          DiagnosticServiceGrpc.getGetClusterHealthMethod = getGetClusterHealthMethod =
+              io.grpc.MethodDescriptor.<io.kindred.v1.GetClusterHealthRequest, io.kindred.v1.GetClusterHealthResponse>newBuilder()
+              .setType(io.grpc.MethodDescriptor.MethodType.UNARY)
+              .setFullMethodName(generateFullMethodName(SERVICE_NAME, "GetClusterHealth"))
+              .setSampledToLocalTracing(true)
+              .setRequestMarshaller(io.grpc.protobuf.ProtoUtils.marshaller(
+                  io.kindred.v1.GetClusterHealthRequest.getDefaultInstance()))
+              .setResponseMarshaller(io.grpc.protobuf.ProtoUtils.marshaller(
+                  io.kindred.v1.GetClusterHealthResponse.getDefaultInstance()))
+              .setSchemaDescriptor(new DiagnosticServiceMethodDescriptorSupplier("GetClusterHealth"))
+              .build();
+        }
+      }
+    }
+    return getGetClusterHealthMethod;
+  }
+
   private static volatile io.grpc.MethodDescriptor<io.kindred.v1.GetHotSpotsRequest,
       io.kindred.v1.GetHotSpotsResponse> getGetHotSpotsMethod;
 
@@ -227,6 +258,17 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
+     * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+     * an error, and doesn't fail the call.
+     * </pre>
+     */
+    default void getClusterHealth(io.kindred.v1.GetClusterHealthRequest request,
+        io.grpc.stub.StreamObserver<io.kindred.v1.GetClusterHealthResponse> responseObserver) {
+      io.grpc.stub.ServerCalls.asyncUnimplementedUnaryCall(getGetClusterHealthMethod(), responseObserver);
+    }
+
+    /**
+     * <pre>
      * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
@@ -303,6 +345,18 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
+     * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+     * an error, and doesn't fail the call.
+     * </pre>
+     */
+    public void getClusterHealth(io.kindred.v1.GetClusterHealthRequest request,
+        io.grpc.stub.StreamObserver<io.kindred.v1.GetClusterHealthResponse> responseObserver) {
+      io.grpc.stub.ClientCalls.asyncUnaryCall(
+          getChannel().newCall(getGetClusterHealthMethod(), getCallOptions()), request, responseObserver);
+    }
+
+    /**
+     * <pre>
      * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
@@ -365,6 +419,17 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
+     * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+     * an error, and doesn't fail the call.
+     * </pre>
+     */
+    public io.kindred.v1.GetClusterHealthResponse getClusterHealth(io.kindred.v1.GetClusterHealthRequest request) throws io.grpc.StatusException {
+      return io.grpc.stub.ClientCalls.blockingV2UnaryCall(
+          getChannel(), getGetClusterHealthMethod(), getCallOptions(), request);
+    }
+
+    /**
+     * <pre>
      * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
@@ -421,6 +486,17 @@ public final class DiagnosticServiceGrpc {
     public io.kindred.v1.GetNodeStatusResponse getNodeStatus(io.kindred.v1.GetNodeStatusRequest request) {
       return io.grpc.stub.ClientCalls.blockingUnaryCall(
           getChannel(), getGetNodeStatusMethod(), getCallOptions(), request);
+    }
+
+    /**
+     * <pre>
+     * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+     * an error, and doesn't fail the call.
+     * </pre>
+     */
+    public io.kindred.v1.GetClusterHealthResponse getClusterHealth(io.kindred.v1.GetClusterHealthRequest request) {
+      return io.grpc.stub.ClientCalls.blockingUnaryCall(
+          getChannel(), getGetClusterHealthMethod(), getCallOptions(), request);
     }
 
     /**
@@ -487,6 +563,18 @@ public final class DiagnosticServiceGrpc {
 
     /**
      * <pre>
+     * Asks the members for their status and for their view of each other. A member that doesn't respond is reported with
+     * an error, and doesn't fail the call.
+     * </pre>
+     */
+    public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetClusterHealthResponse> getClusterHealth(
+        io.kindred.v1.GetClusterHealthRequest request) {
+      return io.grpc.stub.ClientCalls.futureUnaryCall(
+          getChannel().newCall(getGetClusterHealthMethod(), getCallOptions()), request);
+    }
+
+    /**
+     * <pre>
      * Returns the busiest keys and callers on the responding node over roughly the last ten seconds.
      * </pre>
      */
@@ -510,8 +598,9 @@ public final class DiagnosticServiceGrpc {
 
   private static final int METHODID_INSPECT_KEY = 0;
   private static final int METHODID_GET_NODE_STATUS = 1;
-  private static final int METHODID_GET_HOT_SPOTS = 2;
-  private static final int METHODID_MEASURE_DIVERGENCE = 3;
+  private static final int METHODID_GET_CLUSTER_HEALTH = 2;
+  private static final int METHODID_GET_HOT_SPOTS = 3;
+  private static final int METHODID_MEASURE_DIVERGENCE = 4;
 
   private static final class MethodHandlers<Req, Resp> implements
       io.grpc.stub.ServerCalls.UnaryMethod<Req, Resp>,
@@ -537,6 +626,10 @@ public final class DiagnosticServiceGrpc {
         case METHODID_GET_NODE_STATUS:
           serviceImpl.getNodeStatus((io.kindred.v1.GetNodeStatusRequest) request,
               (io.grpc.stub.StreamObserver<io.kindred.v1.GetNodeStatusResponse>) responseObserver);
+          break;
+        case METHODID_GET_CLUSTER_HEALTH:
+          serviceImpl.getClusterHealth((io.kindred.v1.GetClusterHealthRequest) request,
+              (io.grpc.stub.StreamObserver<io.kindred.v1.GetClusterHealthResponse>) responseObserver);
           break;
         case METHODID_GET_HOT_SPOTS:
           serviceImpl.getHotSpots((io.kindred.v1.GetHotSpotsRequest) request,
@@ -578,6 +671,13 @@ public final class DiagnosticServiceGrpc {
               io.kindred.v1.GetNodeStatusRequest,
               io.kindred.v1.GetNodeStatusResponse>(
                 service, METHODID_GET_NODE_STATUS)))
+        .addMethod(
+          getGetClusterHealthMethod(),
+          io.grpc.stub.ServerCalls.asyncUnaryCall(
+            new MethodHandlers<
+              io.kindred.v1.GetClusterHealthRequest,
+              io.kindred.v1.GetClusterHealthResponse>(
+                service, METHODID_GET_CLUSTER_HEALTH)))
         .addMethod(
           getGetHotSpotsMethod(),
           io.grpc.stub.ServerCalls.asyncUnaryCall(
@@ -642,6 +742,7 @@ public final class DiagnosticServiceGrpc {
               .setSchemaDescriptor(new DiagnosticServiceFileDescriptorSupplier())
               .addMethod(getInspectKeyMethod())
               .addMethod(getGetNodeStatusMethod())
+              .addMethod(getGetClusterHealthMethod())
               .addMethod(getGetHotSpotsMethod())
               .addMethod(getMeasureDivergenceMethod())
               .build();

@@ -56,8 +56,7 @@ private static final long serialVersionUID = 0L;
   private long replica_ = 0L;
   /**
    * <pre>
-   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
-   * ID.
+   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID.
    * </pre>
    *
    * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -72,8 +71,8 @@ private static final long serialVersionUID = 0L;
   private int epoch_ = 0;
   /**
    * <pre>
-   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-   * writes to this key.
+   * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+   * earlier writes to this key.
    * </pre>
    *
    * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -449,8 +448,7 @@ private static final long serialVersionUID = 0L;
     private long replica_ ;
     /**
      * <pre>
-     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
-     * ID.
+     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID.
      * </pre>
      *
      * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -462,8 +460,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
-     * ID.
+     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID.
      * </pre>
      *
      * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -479,8 +476,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
-     * ID.
+     * The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID.
      * </pre>
      *
      * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -496,8 +492,8 @@ private static final long serialVersionUID = 0L;
     private int epoch_ ;
     /**
      * <pre>
-     * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-     * writes to this key.
+     * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+     * earlier writes to this key.
      * </pre>
      *
      * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -509,8 +505,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-     * writes to this key.
+     * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+     * earlier writes to this key.
      * </pre>
      *
      * <code>uint32 epoch = 2 [json_name = "epoch"];</code>
@@ -526,8 +522,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-     * writes to this key.
+     * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+     * earlier writes to this key.
      * </pre>
      *
      * <code>uint32 epoch = 2 [json_name = "epoch"];</code>

@@ -12,8 +12,7 @@ public interface DotOrBuilder extends
 
   /**
    * <pre>
-   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is emptied, restored or replaced gets a new
-   * ID.
+   * The random replica ID of the store, from 1 to 2^53 - 1. A store that is wiped, restored or replaced gets a new ID.
    * </pre>
    *
    * <code>fixed64 replica = 1 [json_name = "replica"];</code>
@@ -23,8 +22,8 @@ public interface DotOrBuilder extends
 
   /**
    * <pre>
-   * The epoch of the counter. A replica starts a new epoch whenever it can't be sure that it remembers its earlier
-   * writes to this key.
+   * The epoch that `counter` belongs to. A replica starts a new epoch whenever it can't be sure that it remembers its
+   * earlier writes to this key.
    * </pre>
    *
    * <code>uint32 epoch = 2 [json_name = "epoch"];</code>

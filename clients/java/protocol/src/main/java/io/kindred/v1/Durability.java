@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How durably a replica must store a write before its acknowledgment counts.
+ * How durably a replica must store a write before its acknowledgment counts toward the consistency level.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.Durability}
@@ -26,7 +26,7 @@ public enum Durability
   /**
    * <pre>
    * The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
-   * crash of the process, but not a crash of the machine.
+   * process crash but not a machine crash.
    * </pre>
    *
    * <code>DURABILITY_BUFFERED = 1;</code>
@@ -71,7 +71,7 @@ public enum Durability
   /**
    * <pre>
    * The write is in the replica's write-ahead log, but may still be in the operating system's cache. It survives a
-   * crash of the process, but not a crash of the machine.
+   * process crash but not a machine crash.
    * </pre>
    *
    * <code>DURABILITY_BUFFERED = 1;</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
- * `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
+ * Structured information about a failure. A failed call carries this message in `google.rpc.Status.details`, inside the
+ * `grpc-status-details-bin` trailer. A failed item in a batch or a pipeline carries it in `ItemStatus.detail`.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ErrorDetail}
@@ -115,8 +115,8 @@ private static final long serialVersionUID = 0L;
   private boolean safeToRetry_ = false;
   /**
    * <pre>
-   * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
-   * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+   * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
+   * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
    * </pre>
    *
    * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -131,8 +131,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration retryAfter_;
   /**
    * <pre>
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -144,8 +144,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -157,8 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -293,8 +293,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
-   * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
+   * The context of the stored versions. Pass it to `Put` to resolve the conflict without reading the key again. It is
+   * set if the reason is `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` or `TYPE_MISMATCH`, and is empty otherwise.
    * </pre>
    *
    * <code>bytes context = 10 [json_name = "context"];</code>
@@ -310,9 +310,10 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object field_ = "";
   /**
    * <pre>
-   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-   * `write:carts`. Otherwise it is empty.
+   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+   * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+   * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+   * empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>
@@ -333,9 +334,10 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-   * `write:carts`. Otherwise it is empty.
+   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+   * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+   * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+   * empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>
@@ -640,8 +642,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Structured information about a failure. A failed call carries it in `google.rpc.Status.details`, in the
-   * `grpc-status-details-bin` trailer. A failed item of a batch or a pipeline carries it in `ItemStatus.detail`.
+   * Structured information about a failure. A failed call carries this message in `google.rpc.Status.details`, inside the
+   * `grpc-status-details-bin` trailer. A failed item in a batch or a pipeline carries it in `ItemStatus.detail`.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ErrorDetail}
@@ -1111,8 +1113,8 @@ private static final long serialVersionUID = 0L;
     private boolean safeToRetry_ ;
     /**
      * <pre>
-     * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
-     * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+     * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
+     * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
      * </pre>
      *
      * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -1124,8 +1126,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
-     * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+     * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
+     * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
      * </pre>
      *
      * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -1141,8 +1143,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
-     * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+     * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
+     * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
      * </pre>
      *
      * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -1160,8 +1162,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> retryAfterBuilder_;
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1172,8 +1174,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1188,8 +1190,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1207,8 +1209,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1226,8 +1228,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1252,8 +1254,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1270,8 +1272,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1283,8 +1285,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1299,8 +1301,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-     * either you can retry immediately or retrying won't help.
+     * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+     * unset if you can retry immediately, and also if retrying won't help.
      * </pre>
      *
      * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -1804,8 +1806,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
-     * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
+     * The context of the stored versions. Pass it to `Put` to resolve the conflict without reading the key again. It is
+     * set if the reason is `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` or `TYPE_MISMATCH`, and is empty otherwise.
      * </pre>
      *
      * <code>bytes context = 10 [json_name = "context"];</code>
@@ -1817,8 +1819,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
-     * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
+     * The context of the stored versions. Pass it to `Put` to resolve the conflict without reading the key again. It is
+     * set if the reason is `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` or `TYPE_MISMATCH`, and is empty otherwise.
      * </pre>
      *
      * <code>bytes context = 10 [json_name = "context"];</code>
@@ -1834,8 +1836,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
-     * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
+     * The context of the stored versions. Pass it to `Put` to resolve the conflict without reading the key again. It is
+     * set if the reason is `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` or `TYPE_MISMATCH`, and is empty otherwise.
      * </pre>
      *
      * <code>bytes context = 10 [json_name = "context"];</code>
@@ -1851,9 +1853,10 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object field_ = "";
     /**
      * <pre>
-     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-     * `write:carts`. Otherwise it is empty.
+     * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+     * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+     * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+     * empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1873,9 +1876,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-     * `write:carts`. Otherwise it is empty.
+     * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+     * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+     * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+     * empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1896,9 +1900,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-     * `write:carts`. Otherwise it is empty.
+     * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+     * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+     * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+     * empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1915,9 +1920,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-     * `write:carts`. Otherwise it is empty.
+     * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+     * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+     * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+     * empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>
@@ -1931,9 +1937,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-     * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-     * `write:carts`. Otherwise it is empty.
+     * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+     * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+     * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+     * empty.
      * </pre>
      *
      * <code>string field = 11 [json_name = "field"];</code>

@@ -50,8 +50,8 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * Whether you can resend the same request without applying it twice. It is always true for reads and for writes that
-   * were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
+   * Whether you can resend the same request without the risk of applying it twice. It is always true for reads and for
+   * writes that were not applied. For a write with an unknown outcome, it is true only if the write has a request ID.
    * </pre>
    *
    * <code>bool safe_to_retry = 3 [json_name = "safeToRetry"];</code>
@@ -61,8 +61,8 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -71,8 +71,8 @@ public interface ErrorDetailOrBuilder extends
   boolean hasRetryAfter();
   /**
    * <pre>
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -81,8 +81,8 @@ public interface ErrorDetailOrBuilder extends
   com.google.protobuf.Duration getRetryAfter();
   /**
    * <pre>
-   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. If it is unset,
-   * either you can retry immediately or retrying won't help.
+   * How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
+   * unset if you can retry immediately, and also if retrying won't help.
    * </pre>
    *
    * <code>.google.protobuf.Duration retry_after = 4 [json_name = "retryAfter"];</code>
@@ -175,8 +175,8 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * The context of the stored versions, which lets you resolve the conflict with a put without reading the key again.
-   * It is set with `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` and `TYPE_MISMATCH`, and is empty otherwise.
+   * The context of the stored versions. Pass it to `Put` to resolve the conflict without reading the key again. It is
+   * set if the reason is `TOO_MANY_SIBLINGS`, `CONFLICT`, `KEY_EXISTS` or `TYPE_MISMATCH`, and is empty otherwise.
    * </pre>
    *
    * <code>bytes context = 10 [json_name = "context"];</code>
@@ -186,9 +186,10 @@ public interface ErrorDetailOrBuilder extends
 
   /**
    * <pre>
-   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-   * `write:carts`. Otherwise it is empty.
+   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+   * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+   * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+   * empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>
@@ -197,9 +198,10 @@ public interface ErrorDetailOrBuilder extends
   java.lang.String getField();
   /**
    * <pre>
-   * With `INVALID_ARGUMENT`, or with `RESOURCE_EXHAUSTED` for a limit, this is the path of the rejected field, such as
-   * `key.key` or `mutations[3].put.value.data`. With `PERMISSION_DENIED`, it is the missing permission, such as
-   * `write:carts`. Otherwise it is empty.
+   * The path of the rejected field, such as `key.key` or `mutations[3].put.value.data`. The path is set for
+   * `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
+   * `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
+   * empty.
    * </pre>
    *
    * <code>string field = 11 [json_name = "field"];</code>

@@ -7,10 +7,10 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The specific cause of a failure. The gRPC status code gives only the class of the failure.
+ * The specific cause of a failure. The gRPC status code indicates only the general category.
  *
- * If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. A failure that
- * would otherwise have the outcome `NOT_APPLIED` then has the outcome `UNKNOWN` and the code `ABORTED`.
+ * If the client's gRPC library retried a write automatically, an earlier attempt may have been applied. In that case, a
+ * failure that would normally have the outcome `NOT_APPLIED` has the outcome `UNKNOWN` and the code `ABORTED`.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ErrorReason}
@@ -55,8 +55,8 @@ public enum ErrorReason
   ERROR_REASON_REPLICA_FAILURE(3),
   /**
    * <pre>
-   * None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
-   * responded to an update that must read the current state first. Code: `UNAVAILABLE`.
+   * None of the responding replicas has the state that `ReadOptions.min_context` requires. This reason is also used if
+   * an update must read the current state first and too few replicas respond. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTEXT_NOT_REACHED = 4;</code>
@@ -72,8 +72,9 @@ public enum ErrorReason
   ERROR_REASON_CONTEXT_INVALID(5),
   /**
    * <pre>
-   * The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
-   * version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
+   * The key has siblings, but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`). This reason is
+   * also used if the context of a touch doesn't cover the stored version. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_CONFLICT = 6;</code>
@@ -82,8 +83,8 @@ public enum ErrorReason
   /**
    * <pre>
    * The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
-   * siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
-   * `FAILED_PRECONDITION`.
+   * siblings, and write the result with `ErrorDetail.context`. The sibling limit doesn't apply to a write that resolves
+   * the conflict. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_TOO_MANY_SIBLINGS = 7;</code>
@@ -108,9 +109,9 @@ public enum ErrorReason
   ERROR_REASON_REQUEST_ID_REUSED(9),
   /**
    * <pre>
-   * The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
-   * `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
-   * more members and fields than the configuration allows.
+   * The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. However, the code is
+   * `RESOURCE_EXHAUSTED` if the stored record, including all its siblings, would exceed 8 MiB. That code is also used
+   * if a CRDT would exceed the configured limit on members and fields.
    * </pre>
    *
    * <code>ERROR_REASON_TOO_LARGE = 10;</code>
@@ -126,8 +127,8 @@ public enum ErrorReason
   ERROR_REASON_NODE_OVERLOADED(13),
   /**
    * <pre>
-   * The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
-   * otherwise.
+   * The node is rejecting writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and
+   * `ABORTED` otherwise.
    * </pre>
    *
    * <code>ERROR_REASON_DISK_FULL = 14;</code>
@@ -169,7 +170,7 @@ public enum ErrorReason
   ERROR_REASON_BUCKET_UNKNOWN(22),
   /**
    * <pre>
-   * The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`.
+   * The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_NODE_DRAINING = 23;</code>
@@ -204,8 +205,8 @@ public enum ErrorReason
   ERROR_REASON_OPERATION_UNKNOWN(26),
   /**
    * <pre>
-   * The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
-   * cancel it. Code: `FAILED_PRECONDITION`.
+   * The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
+   * finish, or cancel it. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_OPERATION_RUNNING = 27;</code>
@@ -213,8 +214,8 @@ public enum ErrorReason
   ERROR_REASON_OPERATION_RUNNING(27),
   /**
    * <pre>
-   * Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
-   * lists them. Code: `FAILED_PRECONDITION`.
+   * Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
+   * message lists those members. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_NOT_READY = 28;</code>
@@ -222,7 +223,7 @@ public enum ErrorReason
   ERROR_REASON_NOT_READY(28),
   /**
    * <pre>
-   * A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+   * A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
    * `INVALID_ARGUMENT`.
    * </pre>
    *
@@ -231,8 +232,8 @@ public enum ErrorReason
   ERROR_REASON_RESUME_INVALID(29),
   /**
    * <pre>
-   * A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
-   * tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
+   * A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
+   * and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_REQUEST_FORGOTTEN = 30;</code>
@@ -241,8 +242,8 @@ public enum ErrorReason
   /**
    * <pre>
    * The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
-   * than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
-   * `ABORTED` for a retry, because an earlier attempt may have been counted.
+   * than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
+   * was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
    * </pre>
    *
    * <code>ERROR_REASON_WRITER_EXPIRED = 31;</code>
@@ -297,8 +298,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_REPLICA_FAILURE_VALUE = 3;
   /**
    * <pre>
-   * None of the responding replicas has the state that `ReadOptions.min_context` requires, or too few replicas
-   * responded to an update that must read the current state first. Code: `UNAVAILABLE`.
+   * None of the responding replicas has the state that `ReadOptions.min_context` requires. This reason is also used if
+   * an update must read the current state first and too few replicas respond. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_CONTEXT_NOT_REACHED = 4;</code>
@@ -314,8 +315,9 @@ public enum ErrorReason
   public static final int ERROR_REASON_CONTEXT_INVALID_VALUE = 5;
   /**
    * <pre>
-   * The key has siblings but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`), or the key has a
-   * version that the context of a touch doesn't cover. See `ErrorDetail.context`. Code: `FAILED_PRECONDITION`.
+   * The key has siblings, but the request requires a single version (`CONFLICT_MODE_FAIL` or `Touch`). This reason is
+   * also used if the context of a touch doesn't cover the stored version. See `ErrorDetail.context`. Code:
+   * `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_CONFLICT = 6;</code>
@@ -324,8 +326,8 @@ public enum ErrorReason
   /**
    * <pre>
    * The write would add a sibling to a key that already has `Bucket.max_siblings` siblings. Read the key, merge the
-   * siblings, and write the result with `ErrorDetail.context`. The sibling limit never rejects such a write. Code:
-   * `FAILED_PRECONDITION`.
+   * siblings, and write the result with `ErrorDetail.context`. The sibling limit doesn't apply to a write that resolves
+   * the conflict. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_TOO_MANY_SIBLINGS = 7;</code>
@@ -350,9 +352,9 @@ public enum ErrorReason
   public static final int ERROR_REASON_REQUEST_ID_REUSED_VALUE = 9;
   /**
    * <pre>
-   * The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. The code is
-   * `RESOURCE_EXHAUSTED` instead if the stored record with all its siblings would exceed 8 MiB, or if a CRDT would have
-   * more members and fields than the configuration allows.
+   * The field named in `ErrorDetail.field` exceeds its limit. Code: `INVALID_ARGUMENT`. However, the code is
+   * `RESOURCE_EXHAUSTED` if the stored record, including all its siblings, would exceed 8 MiB. That code is also used
+   * if a CRDT would exceed the configured limit on members and fields.
    * </pre>
    *
    * <code>ERROR_REASON_TOO_LARGE = 10;</code>
@@ -368,8 +370,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_NODE_OVERLOADED_VALUE = 13;
   /**
    * <pre>
-   * The node rejects writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and `ABORTED`
-   * otherwise.
+   * The node is rejecting writes because its disk is full. Code: `RESOURCE_EXHAUSTED` if nothing was written, and
+   * `ABORTED` otherwise.
    * </pre>
    *
    * <code>ERROR_REASON_DISK_FULL = 14;</code>
@@ -411,7 +413,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_BUCKET_UNKNOWN_VALUE = 22;
   /**
    * <pre>
-   * The node is shutting down and doesn't accept new calls. Use another node. Code: `UNAVAILABLE`.
+   * The node is shutting down and isn't accepting new calls. Use another node. Code: `UNAVAILABLE`.
    * </pre>
    *
    * <code>ERROR_REASON_NODE_DRAINING = 23;</code>
@@ -446,8 +448,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_OPERATION_UNKNOWN_VALUE = 26;
   /**
    * <pre>
-   * The node is already running an operation of this kind, and allows only one at a time. Wait for that operation or
-   * cancel it. Code: `FAILED_PRECONDITION`.
+   * The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
+   * finish, or cancel it. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_OPERATION_RUNNING = 27;</code>
@@ -455,8 +457,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_OPERATION_RUNNING_VALUE = 27;
   /**
    * <pre>
-   * Some members can't store this kind of data yet, because they are down or run an earlier release. The error message
-   * lists them. Code: `FAILED_PRECONDITION`.
+   * Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
+   * message lists those members. Code: `FAILED_PRECONDITION`.
    * </pre>
    *
    * <code>ERROR_REASON_NOT_READY = 28;</code>
@@ -464,7 +466,7 @@ public enum ErrorReason
   public static final int ERROR_REASON_NOT_READY_VALUE = 28;
   /**
    * <pre>
-   * A resume token is corrupt, or belongs to a different request or cluster. Start again without a token. Code:
+   * A resume token is corrupt, or belongs to a different request or cluster. Start over without a token. Code:
    * `INVALID_ARGUMENT`.
    * </pre>
    *
@@ -473,8 +475,8 @@ public enum ErrorReason
   public static final int ERROR_REASON_RESUME_INVALID_VALUE = 29;
   /**
    * <pre>
-   * A retried write to a linearizable key was not executed. The key has been written since, and Kindred can no longer
-   * tell whether an earlier attempt was applied. Read the key to find its state. Code: `ABORTED`.
+   * A retried write to a linearizable key was not executed. Other writes have changed the key since the first attempt,
+   * and Kindred can no longer tell whether that attempt was applied. Read the key to check its state. Code: `ABORTED`.
    * </pre>
    *
    * <code>ERROR_REASON_REQUEST_FORGOTTEN = 30;</code>
@@ -483,8 +485,8 @@ public enum ErrorReason
   /**
    * <pre>
    * The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
-   * than it can remember. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`, or
-   * `ABORTED` for a retry, because an earlier attempt may have been counted.
+   * than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
+   * was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
    * </pre>
    *
    * <code>ERROR_REASON_WRITER_EXPIRED = 31;</code>

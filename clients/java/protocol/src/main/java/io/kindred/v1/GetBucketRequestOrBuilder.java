@@ -12,7 +12,7 @@ public interface GetBucketRequestOrBuilder extends
 
   /**
    * <pre>
-   * The name of the bucket. Default: the bucket `default`.
+   * The name of the bucket. Default: the `default` bucket.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>
@@ -21,7 +21,7 @@ public interface GetBucketRequestOrBuilder extends
   java.lang.String getName();
   /**
    * <pre>
-   * The name of the bucket. Default: the bucket `default`.
+   * The name of the bucket. Default: the `default` bucket.
    * </pre>
    *
    * <code>string name = 1 [json_name = "name"];</code>

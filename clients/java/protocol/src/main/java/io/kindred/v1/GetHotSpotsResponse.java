@@ -98,7 +98,7 @@ private static final long serialVersionUID = 0L;
   private double operationsPerSecond_ = 0D;
   /**
    * <pre>
-   * The estimated rate of all operations on keys.
+   * The estimated total rate of key operations.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -1022,7 +1022,7 @@ private static final long serialVersionUID = 0L;
     private double operationsPerSecond_ ;
     /**
      * <pre>
-     * The estimated rate of all operations on keys.
+     * The estimated total rate of key operations.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -1034,7 +1034,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The estimated rate of all operations on keys.
+     * The estimated total rate of key operations.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>
@@ -1050,7 +1050,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The estimated rate of all operations on keys.
+     * The estimated total rate of key operations.
      * </pre>
      *
      * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>

@@ -39,7 +39,7 @@ public interface GetHotSpotsResponseOrBuilder extends
 
   /**
    * <pre>
-   * The estimated rate of all operations on keys.
+   * The estimated total rate of key operations.
    * </pre>
    *
    * <code>double operations_per_second = 2 [json_name = "operationsPerSecond"];</code>

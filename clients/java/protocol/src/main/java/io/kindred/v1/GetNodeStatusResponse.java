@@ -133,7 +133,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -154,7 +155,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -165,7 +167,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -181,7 +184,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -204,7 +208,8 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -216,7 +221,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -227,7 +233,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -239,7 +246,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -854,7 +862,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -875,7 +884,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -886,7 +896,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -902,7 +913,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -926,7 +938,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -949,7 +962,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -966,7 +980,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+     * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+     * `/metrics` endpoint.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -989,7 +1004,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1002,7 +1018,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1013,7 +1030,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1025,7 +1043,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1038,7 +1057,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1057,7 +1077,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1075,7 +1096,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1093,7 +1115,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -1108,7 +1131,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+     * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+     * problems.
      * </pre>
      *
      * <code>repeated string alarms = 3 [json_name = "alarms"];</code>

@@ -39,7 +39,8 @@ public interface GetNodeStatusResponseOrBuilder extends
 
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -47,7 +48,8 @@ public interface GetNodeStatusResponseOrBuilder extends
   int getGaugesCount();
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -62,7 +64,8 @@ public interface GetNodeStatusResponseOrBuilder extends
   getGauges();
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -71,7 +74,8 @@ public interface GetNodeStatusResponseOrBuilder extends
   getGaugesMap();
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -81,7 +85,8 @@ public interface GetNodeStatusResponseOrBuilder extends
       long defaultValue);
   /**
    * <pre>
-   * The node's most important metrics, by name. Each name ends with its unit. The `/metrics` endpoint has more.
+   * The node's most important metrics, by name. Each name ends with its unit. Additional metrics are available at the
+   * `/metrics` endpoint.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; gauges = 2 [json_name = "gauges"];</code>
@@ -91,7 +96,8 @@ public interface GetNodeStatusResponseOrBuilder extends
 
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -101,7 +107,8 @@ public interface GetNodeStatusResponseOrBuilder extends
       getAlarmsList();
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -110,7 +117,8 @@ public interface GetNodeStatusResponseOrBuilder extends
   int getAlarmsCount();
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>
@@ -120,7 +128,8 @@ public interface GetNodeStatusResponseOrBuilder extends
   java.lang.String getAlarms(int index);
   /**
    * <pre>
-   * The problems that need an operator's attention, one sentence each. The list is empty if there are none.
+   * The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
+   * problems.
    * </pre>
    *
    * <code>repeated string alarms = 3 [json_name = "alarms"];</code>

@@ -12,7 +12,7 @@ public interface GetOperationRequestOrBuilder extends
 
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +21,7 @@ public interface GetOperationRequestOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>

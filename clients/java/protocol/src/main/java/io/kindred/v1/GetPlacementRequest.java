@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-   * `default`.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+   * bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -80,8 +80,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-   * `default`.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+   * bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -405,8 +405,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-     * `default`.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+     * bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -426,8 +426,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-     * `default`.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+     * bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -448,8 +448,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-     * `default`.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+     * bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -466,8 +466,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-     * `default`.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+     * bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -481,8 +481,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-     * `default`.
+     * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+     * bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>

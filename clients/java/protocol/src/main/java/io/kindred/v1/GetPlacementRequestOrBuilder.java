@@ -12,8 +12,8 @@ public interface GetPlacementRequestOrBuilder extends
 
   /**
    * <pre>
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-   * `default`.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+   * bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -22,8 +22,8 @@ public interface GetPlacementRequestOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the bucket
-   * `default`.
+   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
+   * bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>

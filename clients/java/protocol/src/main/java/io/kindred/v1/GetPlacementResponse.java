@@ -75,7 +75,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object hash_ = "";
   /**
    * <pre>
-   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+   * node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -96,7 +97,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+   * node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -121,8 +123,8 @@ private static final long serialVersionUID = 0L;
   private int partitionBits_ = 0;
   /**
    * <pre>
-   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-   * partitions is 2 to this power.
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+   * 2^`partition_bits` partitions.
    * </pre>
    *
    * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -808,7 +810,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object hash_ = "";
     /**
      * <pre>
-     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+     * node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -828,7 +831,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+     * node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -849,7 +853,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+     * node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -866,7 +871,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+     * node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -880,7 +886,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+     * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+     * node.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -900,8 +907,8 @@ private static final long serialVersionUID = 0L;
     private int partitionBits_ ;
     /**
      * <pre>
-     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-     * partitions is 2 to this power.
+     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+     * 2^`partition_bits` partitions.
      * </pre>
      *
      * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -913,8 +920,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-     * partitions is 2 to this power.
+     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+     * 2^`partition_bits` partitions.
      * </pre>
      *
      * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>
@@ -930,8 +937,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-     * partitions is 2 to this power.
+     * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+     * 2^`partition_bits` partitions.
      * </pre>
      *
      * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>

@@ -22,7 +22,8 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+   * node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -31,7 +32,8 @@ public interface GetPlacementResponseOrBuilder extends
   java.lang.String getHash();
   /**
    * <pre>
-   * The hash function, as in `Topology.hash`. A client that doesn't recognize it should send requests to any node.
+   * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
+   * node.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -42,8 +44,8 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The number of
-   * partitions is 2 to this power.
+   * The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
+   * 2^`partition_bits` partitions.
    * </pre>
    *
    * <code>uint32 partition_bits = 3 [json_name = "partitionBits"];</code>

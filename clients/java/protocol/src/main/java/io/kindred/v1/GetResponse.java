@@ -74,7 +74,8 @@ private static final long serialVersionUID = 0L;
     STATE_UNSPECIFIED(0),
     /**
      * <pre>
-     * The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose.
+     * The response contains exactly one version. Either the key has no siblings, or `CONFLICT_MODE_PICK_LATEST`
+     * selected one of them.
      * </pre>
      *
      * <code>STATE_FOUND = 1;</code>
@@ -90,7 +91,7 @@ private static final long serialVersionUID = 0L;
     STATE_CONFLICT(2),
     /**
      * <pre>
-     * The key was never written, was deleted or has expired.
+     * The key was never written, was deleted, or has expired.
      * </pre>
      *
      * <code>STATE_ABSENT = 3;</code>
@@ -118,7 +119,8 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_UNSPECIFIED_VALUE = 0;
     /**
      * <pre>
-     * The response has exactly one version: the only one, or the one that `CONFLICT_MODE_PICK_LATEST` chose.
+     * The response contains exactly one version. Either the key has no siblings, or `CONFLICT_MODE_PICK_LATEST`
+     * selected one of them.
      * </pre>
      *
      * <code>STATE_FOUND = 1;</code>
@@ -134,7 +136,7 @@ private static final long serialVersionUID = 0L;
     public static final int STATE_CONFLICT_VALUE = 2;
     /**
      * <pre>
-     * The key was never written, was deleted or has expired.
+     * The key was never written, was deleted, or has expired.
      * </pre>
      *
      * <code>STATE_ABSENT = 3;</code>
@@ -258,9 +260,9 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Version> versions_;
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -271,9 +273,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -285,9 +287,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -298,9 +300,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -311,9 +313,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -328,9 +330,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-   * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-   * this cluster.
+   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+   * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+   * cluster.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -383,8 +385,8 @@ private static final long serialVersionUID = 0L;
   private long revision_ = 0L;
   /**
    * <pre>
-   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-   * deleted in between. It is 0 if the key was never written.
+   * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+   * even if the key is deleted and re-created. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -396,8 +398,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-   * deleted in between. It is 0 if the key was never written.
+   * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+   * even if the key is deleted and re-created. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -968,9 +970,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -984,9 +986,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1000,9 +1002,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1016,9 +1018,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1037,9 +1039,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1057,9 +1059,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1077,9 +1079,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1098,9 +1100,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1118,9 +1120,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1138,9 +1140,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1159,9 +1161,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1178,9 +1180,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1197,9 +1199,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1210,9 +1212,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1226,9 +1228,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1243,9 +1245,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1256,9 +1258,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1270,9 +1272,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-     * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-     * appears as `deleted`.
+     * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+     * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+     * value. Deletions and expired values appear as `deleted`.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -1299,9 +1301,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-     * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-     * this cluster.
+     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+     * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+     * cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1313,9 +1315,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-     * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-     * this cluster.
+     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+     * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+     * cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1331,9 +1333,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-     * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-     * this cluster.
+     * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+     * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+     * cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1504,8 +1506,8 @@ private static final long serialVersionUID = 0L;
     private long revision_ ;
     /**
      * <pre>
-     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-     * deleted in between. It is 0 if the key was never written.
+     * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+     * even if the key is deleted and re-created. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -1517,8 +1519,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-     * deleted in between. It is 0 if the key was never written.
+     * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+     * even if the key is deleted and re-created. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -1530,8 +1532,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-     * deleted in between. It is 0 if the key was never written.
+     * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+     * even if the key is deleted and re-created. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -1547,8 +1549,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-     * deleted in between. It is 0 if the key was never written.
+     * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+     * even if the key is deleted and re-created. It is 0 if the key was never written.
      * </pre>
      *
      * <code>optional uint64 revision = 5 [json_name = "revision"];</code>

@@ -31,9 +31,9 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -42,9 +42,9 @@ public interface GetResponseOrBuilder extends
       getVersionsList();
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -52,9 +52,9 @@ public interface GetResponseOrBuilder extends
   io.kindred.v1.Version getVersions(int index);
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -62,9 +62,9 @@ public interface GetResponseOrBuilder extends
   int getVersionsCount();
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -73,9 +73,9 @@ public interface GetResponseOrBuilder extends
       getVersionsOrBuilderList();
   /**
    * <pre>
-   * The versions, sorted by dot. There is one with `STATE_FOUND` and none with `STATE_ABSENT`. With `STATE_CONFLICT`,
-   * the list has all siblings, and at least one of them is a value. A sibling that is a deletion or an expired value
-   * appears as `deleted`.
+   * The versions, sorted by dot. The list contains one version if the state is `STATE_FOUND`, and is empty if the state
+   * is `STATE_ABSENT`. If the state is `STATE_CONFLICT`, the list contains all siblings, at least one of which is a
+   * value. Deletions and expired values appear as `deleted`.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version versions = 2 [json_name = "versions"];</code>
@@ -85,9 +85,9 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or as
-   * `ReadOptions.min_context` to a later read. It is always set, is at most 4 KiB, and is valid only for this key in
-   * this cluster.
+   * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
+   * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
+   * cluster.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -124,8 +124,8 @@ public interface GetResponseOrBuilder extends
 
   /**
    * <pre>
-   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-   * deleted in between. It is 0 if the key was never written.
+   * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+   * even if the key is deleted and re-created. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>
@@ -134,8 +134,8 @@ public interface GetResponseOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * The revision of the key, set only in linearizable buckets. It increases with every write, even if the key is
-   * deleted in between. It is 0 if the key was never written.
+   * The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
+   * even if the key is deleted and re-created. It is 0 if the key was never written.
    * </pre>
    *
    * <code>optional uint64 revision = 5 [json_name = "revision"];</code>

@@ -12,7 +12,7 @@ public interface GetTopologyRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to fill `Node.tokens`, which has about 160 tokens for a node of weight 1. Default: false.
+   * Whether to populate `Node.tokens`. A node with a weight of 1 has about 160 tokens. Default: false.
    * </pre>
    *
    * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>

@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Key key_;
   /**
    * <pre>
-   * The key of the write. Required.
+   * The key that the write targeted. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -70,7 +70,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key of the write. Required.
+   * The key that the write targeted. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -82,7 +82,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key of the write. Required.
+   * The key that the write targeted. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -111,7 +111,8 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -123,7 +124,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -135,7 +137,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -532,7 +535,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Key, io.kindred.v1.Key.Builder, io.kindred.v1.KeyOrBuilder> keyBuilder_;
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -543,7 +546,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -558,7 +561,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -576,7 +579,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -594,7 +597,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -619,7 +622,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -636,7 +639,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -648,7 +651,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -663,7 +666,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key of the write. Required.
+     * The key that the write targeted. Required.
      * </pre>
      *
      * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -731,7 +734,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -742,7 +746,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -757,7 +762,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -775,7 +781,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -793,7 +800,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -818,7 +826,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -835,7 +844,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -847,7 +857,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -862,7 +873,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+     * settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>

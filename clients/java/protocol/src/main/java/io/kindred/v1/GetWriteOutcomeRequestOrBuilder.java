@@ -12,7 +12,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
 
   /**
    * <pre>
-   * The key of the write. Required.
+   * The key that the write targeted. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -21,7 +21,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   boolean hasKey();
   /**
    * <pre>
-   * The key of the write. Required.
+   * The key that the write targeted. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -30,7 +30,7 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   io.kindred.v1.Key getKey();
   /**
    * <pre>
-   * The key of the write. Required.
+   * The key that the write targeted. Required.
    * </pre>
    *
    * <code>.kindred.v1.Key key = 1 [json_name = "key"];</code>
@@ -49,7 +49,8 @@ public interface GetWriteOutcomeRequestOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -58,7 +59,8 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -67,7 +69,8 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * How many replicas to query. Only `consistency` or `replicas` has an effect. Default: the bucket's settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
+   * settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>

@@ -81,8 +81,9 @@ private static final long serialVersionUID = 0L;
     OUTCOME_APPLIED(1),
     /**
      * <pre>
-     * None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-     * later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
+     * None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+     * replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+     * the write was not applied.
      * </pre>
      *
      * <code>OUTCOME_NOT_SEEN = 2;</code>
@@ -118,8 +119,9 @@ private static final long serialVersionUID = 0L;
     public static final int OUTCOME_APPLIED_VALUE = 1;
     /**
      * <pre>
-     * None of the queried replicas has the write. It was not applied, is still in flight, or has been replaced by a
-     * later write. If you queried at `ALL` and the key has not been written since, the write was not applied.
+     * None of the queried replicas has the write. The write may have failed, may still be in flight, or may have been
+     * replaced by a later write. If you queried at `ALL` and the key has not been written since, you can conclude that
+     * the write was not applied.
      * </pre>
      *
      * <code>OUTCOME_NOT_SEEN = 2;</code>
@@ -241,7 +243,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.Dot dot_;
   /**
    * <pre>
-   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+   * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -253,7 +255,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+   * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -265,7 +267,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+   * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -733,7 +735,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.Dot, io.kindred.v1.Dot.Builder, io.kindred.v1.DotOrBuilder> dotBuilder_;
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -744,7 +746,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -759,7 +761,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -777,7 +779,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -795,7 +797,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -820,7 +822,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -837,7 +839,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -849,7 +851,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -864,7 +866,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+     * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
      * </pre>
      *
      * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>

@@ -31,7 +31,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
 
   /**
    * <pre>
-   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+   * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -40,7 +40,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
   boolean hasDot();
   /**
    * <pre>
-   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+   * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>
@@ -49,7 +49,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
   io.kindred.v1.Dot getDot();
   /**
    * <pre>
-   * The dot of the version that the write created. It is set with `OUTCOME_APPLIED`.
+   * The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
    * </pre>
    *
    * <code>.kindred.v1.Dot dot = 2 [json_name = "dot"];</code>

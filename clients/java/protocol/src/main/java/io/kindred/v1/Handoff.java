@@ -25,7 +25,7 @@ public enum Handoff
   HANDOFF_UNSPECIFIED(0),
   /**
    * <pre>
-   * Only replicas count. Reads at `QUORUM` rely on this to see the write.
+   * Only replicas count. This guarantees that a `QUORUM` read sees an earlier `QUORUM` write.
    * </pre>
    *
    * <code>HANDOFF_STRICT = 1;</code>
@@ -33,9 +33,9 @@ public enum Handoff
   HANDOFF_STRICT(1),
   /**
    * <pre>
-   * A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
-   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
-   * are replayed.
+   * A fallback node counts in place of an unavailable replica once it has durably stored a hint. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss those writes until
+   * the hints are replayed.
    * </pre>
    *
    * <code>HANDOFF_SLOPPY = 2;</code>
@@ -63,7 +63,7 @@ public enum Handoff
   public static final int HANDOFF_UNSPECIFIED_VALUE = 0;
   /**
    * <pre>
-   * Only replicas count. Reads at `QUORUM` rely on this to see the write.
+   * Only replicas count. This guarantees that a `QUORUM` read sees an earlier `QUORUM` write.
    * </pre>
    *
    * <code>HANDOFF_STRICT = 1;</code>
@@ -71,9 +71,9 @@ public enum Handoff
   public static final int HANDOFF_STRICT_VALUE = 1;
   /**
    * <pre>
-   * A hint that a fallback node has stored durably counts in place of the unavailable replica. This is known as a
-   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss them until the hints
-   * are replayed.
+   * A fallback node counts in place of an unavailable replica once it has durably stored a hint. This is known as a
+   * sloppy quorum. Writes can succeed while most replicas are down, but reads at `QUORUM` may miss those writes until
+   * the hints are replayed.
    * </pre>
    *
    * <code>HANDOFF_SLOPPY = 2;</code>

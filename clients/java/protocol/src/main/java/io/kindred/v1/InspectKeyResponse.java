@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * What the replicas of one key store.
+ * The data that the replicas store for one key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.InspectKeyResponse}
@@ -121,7 +121,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Version> merged_;
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -132,7 +133,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -144,7 +146,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -155,7 +158,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -166,7 +170,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -422,7 +427,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * What the replicas of one key store.
+   * The data that the replicas store for one key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.InspectKeyResponse}
@@ -994,7 +999,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1008,7 +1014,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1022,7 +1029,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1036,7 +1044,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1055,7 +1064,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1073,7 +1083,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1091,7 +1102,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1110,7 +1122,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1128,7 +1141,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1146,7 +1160,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1165,7 +1180,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1182,7 +1198,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1199,7 +1216,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1210,7 +1228,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1224,7 +1243,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1239,7 +1259,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1250,7 +1271,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -1262,7 +1284,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+     * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+     * and expired versions.
      * </pre>
      *
      * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>

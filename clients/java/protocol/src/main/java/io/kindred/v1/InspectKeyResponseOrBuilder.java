@@ -56,7 +56,8 @@ public interface InspectKeyResponseOrBuilder extends
 
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -65,7 +66,8 @@ public interface InspectKeyResponseOrBuilder extends
       getMergedList();
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -73,7 +75,8 @@ public interface InspectKeyResponseOrBuilder extends
   io.kindred.v1.Version getMerged(int index);
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -81,7 +84,8 @@ public interface InspectKeyResponseOrBuilder extends
   int getMergedCount();
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>
@@ -90,7 +94,8 @@ public interface InspectKeyResponseOrBuilder extends
       getMergedOrBuilderList();
   /**
    * <pre>
-   * The result of merging all views. This is what a read at `ALL` would find, plus deletions and expired versions.
+   * The result of merging all views. It contains the versions that a read at `ALL` would return, as well as deletions
+   * and expired versions.
    * </pre>
    *
    * <code>repeated .kindred.v1.Version merged = 2 [json_name = "merged"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
- * `google.protobuf.Any`, so it is easy to read in every language.
+ * The status of one item in a batch or a pipeline. It contains the same information as `google.rpc.Status`, but doesn't
+ * use `google.protobuf.Any`, so it is easy to decode in any language.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ItemStatus}
@@ -344,8 +344,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The status of one item in a batch or a pipeline. It has the same information as `google.rpc.Status`, but doesn't use
-   * `google.protobuf.Any`, so it is easy to read in every language.
+   * The status of one item in a batch or a pipeline. It contains the same information as `google.rpc.Status`, but doesn't
+   * use `google.protobuf.Any`, so it is easy to decode in any language.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ItemStatus}

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The address of one record: a key in a bucket, or a key in a key group in a bucket.
+ * The address of one record. It consists of a bucket, an optional key group, and a key.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.Key}
@@ -62,8 +62,8 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -84,8 +84,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -125,11 +125,11 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString group_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
    * unset or empty, the key has no group.
    *
    * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-   * supports groups. After that write, you can't downgrade to an earlier release.
+   * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -141,11 +141,11 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
    * unset or empty, the key has no group.
    *
    * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-   * supports groups. After that write, you can't downgrade to an earlier release.
+   * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -160,8 +160,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString groupKey_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-   * bytes together with `group`. The same `group_key` in another group is a different record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+   * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+   * different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -173,8 +174,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-   * bytes together with `group`. The same `group_key` in another group is a different record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+   * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+   * different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -390,7 +392,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The address of one record: a key in a bucket, or a key in a key group in a bucket.
+   * The address of one record. It consists of a bucket, an optional key group, and a key.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.Key}
@@ -571,8 +573,8 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+     * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -592,8 +594,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+     * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -614,8 +616,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+     * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -632,8 +634,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+     * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -647,8 +649,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-     * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+     * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+     * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -712,11 +714,11 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString group_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
      * unset or empty, the key has no group.
      *
      * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-     * supports groups. After that write, you can't downgrade to an earlier release.
+     * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -728,11 +730,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
      * unset or empty, the key has no group.
      *
      * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-     * supports groups. After that write, you can't downgrade to an earlier release.
+     * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -744,11 +746,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
      * unset or empty, the key has no group.
      *
      * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-     * supports groups. After that write, you can't downgrade to an earlier release.
+     * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -764,11 +766,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+     * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
      * unset or empty, the key has no group.
      *
      * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-     * supports groups. After that write, you can't downgrade to an earlier release.
+     * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
      * </pre>
      *
      * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -784,8 +786,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString groupKey_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-     * bytes together with `group`. The same `group_key` in another group is a different record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+     * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+     * different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -797,8 +800,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-     * bytes together with `group`. The same `group_key` in another group is a different record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+     * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+     * different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -810,8 +814,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-     * bytes together with `group`. The same `group_key` in another group is a different record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+     * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+     * different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -827,8 +832,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-     * bytes together with `group`. The same `group_key` in another group is a different record.
+     * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+     * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+     * different record.
      * </pre>
      *
      * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>

@@ -139,7 +139,7 @@ private static final long serialVersionUID = 0L;
   private boolean replayed_ = false;
   /**
    * <pre>
-   * Whether this state was sent because the watch switched to another replica. You may already have received this state
+   * Whether this state was sent because the watch switched to another replica. You may have already received this state
    * or a newer one.
    * </pre>
    *
@@ -865,7 +865,7 @@ private static final long serialVersionUID = 0L;
     private boolean replayed_ ;
     /**
      * <pre>
-     * Whether this state was sent because the watch switched to another replica. You may already have received this state
+     * Whether this state was sent because the watch switched to another replica. You may have already received this state
      * or a newer one.
      * </pre>
      *
@@ -878,7 +878,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether this state was sent because the watch switched to another replica. You may already have received this state
+     * Whether this state was sent because the watch switched to another replica. You may have already received this state
      * or a newer one.
      * </pre>
      *
@@ -895,7 +895,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether this state was sent because the watch switched to another replica. You may already have received this state
+     * Whether this state was sent because the watch switched to another replica. You may have already received this state
      * or a newer one.
      * </pre>
      *

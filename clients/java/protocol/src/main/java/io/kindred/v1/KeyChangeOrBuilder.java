@@ -72,7 +72,7 @@ public interface KeyChangeOrBuilder extends
 
   /**
    * <pre>
-   * Whether this state was sent because the watch switched to another replica. You may already have received this state
+   * Whether this state was sent because the watch switched to another replica. You may have already received this state
    * or a newer one.
    * </pre>
    *

@@ -12,8 +12,8 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -22,8 +22,8 @@ public interface KeyOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. A bucket that doesn't exist fails
-   * with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the bucket `default`.
+   * The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`. If the bucket doesn't exist, the
+   * call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`). Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -44,11 +44,11 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
    * unset or empty, the key has no group.
    *
    * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-   * supports groups. After that write, you can't downgrade to an earlier release.
+   * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -57,11 +57,11 @@ public interface KeyOrBuilder extends
   boolean hasGroup();
   /**
    * <pre>
-   * The key group, 1 to 255 bytes. The keys of a group are stored on the same replicas, in byte order. If this field is
+   * The key group, 1 to 255 bytes. All keys in a group are stored on the same replicas, in byte order. If this field is
    * unset or empty, the key has no group.
    *
    * The first write to a group fails with `FAILED_PRECONDITION` (`NOT_READY`) unless all members run a release that
-   * supports groups. After that write, you can't downgrade to an earlier release.
+   * supports groups. Once such a write succeeds, you can't downgrade to an earlier release.
    * </pre>
    *
    * <code>optional bytes group = 3 [json_name = "group"];</code>
@@ -71,8 +71,9 @@ public interface KeyOrBuilder extends
 
   /**
    * <pre>
-   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-   * bytes together with `group`. The same `group_key` in another group is a different record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+   * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+   * different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>
@@ -81,8 +82,9 @@ public interface KeyOrBuilder extends
   boolean hasGroupKey();
   /**
    * <pre>
-   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte, and at most 1,023
-   * bytes together with `group`. The same `group_key` in another group is a different record.
+   * The key within the group. Set it if and only if you set `group`. It must be at least 1 byte long, and the combined
+   * length of `group` and `group_key` can't exceed 1,023 bytes. The same `group_key` in another group refers to a
+   * different record.
    * </pre>
    *
    * <code>optional bytes group_key = 4 [json_name = "groupKey"];</code>

@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A set of keys in one bucket. A key is in the range if it satisfies every bound that is set.
+ * A set of keys in one bucket. A key is in the range if it satisfies all the bounds that you set.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.KeyRange}
@@ -63,7 +63,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object bucket_ = "";
   /**
    * <pre>
-   * The name of the bucket. Default: the bucket `default`.
+   * The name of the bucket. Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -84,7 +84,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the bucket. Default: the bucket `default`.
+   * The name of the bucket. Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -110,8 +110,9 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+   * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+   * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+   * contains only ungrouped keys.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -124,8 +125,9 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+   * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+   * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+   * contains only ungrouped keys.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -392,7 +394,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A set of keys in one bucket. A key is in the range if it satisfies every bound that is set.
+   * A set of keys in one bucket. A key is in the range if it satisfies all the bounds that you set.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.KeyRange}
@@ -584,7 +586,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object bucket_ = "";
     /**
      * <pre>
-     * The name of the bucket. Default: the bucket `default`.
+     * The name of the bucket. Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -604,7 +606,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Default: the bucket `default`.
+     * The name of the bucket. Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -625,7 +627,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Default: the bucket `default`.
+     * The name of the bucket. Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -642,7 +644,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Default: the bucket `default`.
+     * The name of the bucket. Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -656,7 +658,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the bucket. Default: the bucket `default`.
+     * The name of the bucket. Default: the `default` bucket.
      * </pre>
      *
      * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -677,8 +679,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+     * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+     * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+     * contains only ungrouped keys.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -691,8 +694,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+     * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+     * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+     * contains only ungrouped keys.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -705,8 +709,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+     * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+     * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+     * contains only ungrouped keys.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -723,8 +728,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-     * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-     * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+     * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+     * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+     * contains only ungrouped keys.
      * </pre>
      *
      * <code>optional bytes group = 2 [json_name = "group"];</code>

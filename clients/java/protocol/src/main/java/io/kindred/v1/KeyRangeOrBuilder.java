@@ -12,7 +12,7 @@ public interface KeyRangeOrBuilder extends
 
   /**
    * <pre>
-   * The name of the bucket. Default: the bucket `default`.
+   * The name of the bucket. Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -21,7 +21,7 @@ public interface KeyRangeOrBuilder extends
   java.lang.String getBucket();
   /**
    * <pre>
-   * The name of the bucket. Default: the bucket `default`.
+   * The name of the bucket. Default: the `default` bucket.
    * </pre>
    *
    * <code>string bucket = 1 [json_name = "bucket"];</code>
@@ -33,8 +33,9 @@ public interface KeyRangeOrBuilder extends
   /**
    * <pre>
    * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+   * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+   * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+   * contains only ungrouped keys.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>
@@ -44,8 +45,9 @@ public interface KeyRangeOrBuilder extends
   /**
    * <pre>
    * Limits the range to this key group, at most 255 bytes. The bounds `prefix`, `start` and `end` then apply to
-   * `Key.group_key`. If this field is set but empty, the range has only keys without a group. If it is unset, the range
-   * has all keys of the bucket, unless a bound is set, in which case it has only keys without a group.
+   * `Key.group_key`. If this field is set but empty, the range contains only ungrouped keys. If you set neither this
+   * field nor any bounds, the range contains every key in the bucket. If you set a bound but not this field, the range
+   * contains only ungrouped keys.
    * </pre>
    *
    * <code>optional bytes group = 2 [json_name = "group"];</code>

@@ -5,9 +5,9 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 /**
  * <pre>
  * Reads and writes keys. Any node can serve any request, so a client needs only one address.
- * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
- * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
- * client.
+ * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+ * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+ * details reach the client.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -390,9 +390,9 @@ public final class KeyValueServiceGrpc {
   /**
    * <pre>
    * Reads and writes keys. Any node can serve any request, so a client needs only one address.
-   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-   * client.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+   * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+   * details reach the client.
    * </pre>
    */
   public interface AsyncService {
@@ -451,8 +451,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-     * order in which they complete. Use `index` to match results to keys.
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+     * as that read completes. Use `index` to match results to keys.
      * </pre>
      */
     default void batchGet(io.kindred.v1.BatchGetRequest request,
@@ -463,7 +463,7 @@ public final class KeyValueServiceGrpc {
     /**
      * <pre>
      * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+     * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
      * </pre>
      */
     default void batchWrite(io.kindred.v1.BatchWriteRequest request,
@@ -485,9 +485,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-     * snapshot: each key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+     * a key that is written during the scan may or may not be included.
      * </pre>
      */
     default void scan(io.kindred.v1.ScanRequest request,
@@ -510,9 +510,9 @@ public final class KeyValueServiceGrpc {
    * Base class for the server implementation of the service KeyValueService.
    * <pre>
    * Reads and writes keys. Any node can serve any request, so a client needs only one address.
-   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-   * client.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+   * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+   * details reach the client.
    * </pre>
    */
   public static abstract class KeyValueServiceImplBase
@@ -527,9 +527,9 @@ public final class KeyValueServiceGrpc {
    * A stub to allow clients to do asynchronous rpc calls to service KeyValueService.
    * <pre>
    * Reads and writes keys. Any node can serve any request, so a client needs only one address.
-   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-   * client.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+   * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+   * details reach the client.
    * </pre>
    */
   public static final class KeyValueServiceStub
@@ -604,8 +604,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-     * order in which they complete. Use `index` to match results to keys.
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+     * as that read completes. Use `index` to match results to keys.
      * </pre>
      */
     public void batchGet(io.kindred.v1.BatchGetRequest request,
@@ -617,7 +617,7 @@ public final class KeyValueServiceGrpc {
     /**
      * <pre>
      * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+     * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
      * </pre>
      */
     public void batchWrite(io.kindred.v1.BatchWriteRequest request,
@@ -641,9 +641,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-     * snapshot: each key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+     * a key that is written during the scan may or may not be included.
      * </pre>
      */
     public void scan(io.kindred.v1.ScanRequest request,
@@ -668,9 +668,9 @@ public final class KeyValueServiceGrpc {
    * A stub to allow clients to do synchronous rpc calls to service KeyValueService.
    * <pre>
    * Reads and writes keys. Any node can serve any request, so a client needs only one address.
-   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-   * client.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+   * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+   * details reach the client.
    * </pre>
    */
   public static final class KeyValueServiceBlockingV2Stub
@@ -740,8 +740,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-     * order in which they complete. Use `index` to match results to keys.
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+     * as that read completes. Use `index` to match results to keys.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -754,7 +754,7 @@ public final class KeyValueServiceGrpc {
     /**
      * <pre>
      * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+     * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -780,9 +780,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-     * snapshot: each key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+     * a key that is written during the scan may or may not be included.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -807,9 +807,9 @@ public final class KeyValueServiceGrpc {
    * A stub to allow clients to do limited synchronous rpc calls to service KeyValueService.
    * <pre>
    * Reads and writes keys. Any node can serve any request, so a client needs only one address.
-   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-   * client.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+   * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+   * details reach the client.
    * </pre>
    */
   public static final class KeyValueServiceBlockingStub
@@ -879,8 +879,8 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for every key, in the
-     * order in which they complete. Use `index` to match results to keys.
+     * Reads multiple keys. Each item succeeds or fails independently. The server streams one result for each key as soon
+     * as that read completes. Use `index` to match results to keys.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.BatchGetResponse> batchGet(
@@ -892,7 +892,7 @@ public final class KeyValueServiceGrpc {
     /**
      * <pre>
      * Writes multiple keys. A batch is not a transaction: each item succeeds or fails independently. The server streams
-     * one result for every mutation, in the order in which they complete. Use `index` to match results to mutations.
+     * one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.BatchWriteResponse> batchWrite(
@@ -903,9 +903,9 @@ public final class KeyValueServiceGrpc {
 
     /**
      * <pre>
-     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it through any node. The
-     * keys of a key group are returned in byte order, and all other keys in no particular order. A scan is not a
-     * snapshot: each key that is written during the scan may or may not be included.
+     * Lists the keys in a bucket or a range. You can interrupt a scan at any time and resume it on any node. Keys in a
+     * key group are returned in byte order. All other keys are returned in no particular order. A scan is not a snapshot:
+     * a key that is written during the scan may or may not be included.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.ScanResponse> scan(
@@ -929,9 +929,9 @@ public final class KeyValueServiceGrpc {
    * A stub to allow clients to do ListenableFuture-style rpc calls to service KeyValueService.
    * <pre>
    * Reads and writes keys. Any node can serve any request, so a client needs only one address.
-   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. The server shortens a deadline that
-   * exceeds its limit. It also times out slightly before the client's deadline, so that the error detail reaches the
-   * client.
+   * A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
+   * limit, the server shortens it. The server also times out slightly before the client's deadline, so that the error
+   * details reach the client.
    * </pre>
    */
   public static final class KeyValueServiceFutureStub

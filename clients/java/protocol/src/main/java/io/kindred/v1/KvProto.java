@@ -292,7 +292,7 @@ public final class KvProto extends com.google.protobuf.GeneratedFile {
       "nseH\000R\006delete\0224\n\006update\030\005 \001(\0132\032.kindred." +
       "v1.UpdateResponseH\000R\006updateB\010\n\006result\"H\n" +
       "\017PipelineRequest\0225\n\noperations\030\001 \003(\0132\025.k" +
-      "indred.v1.OperationR\noperations\"\312\002\n\tOper" +
+      "indred.v1.OperationR\noperations\"\265\003\n\tOper" +
       "ation\022\016\n\002id\030\001 \001(\004R\002id\022*\n\003get\030\002 \001(\0132\026.kin" +
       "dred.v1.GetRequestH\000R\003get\022*\n\003put\030\003 \001(\0132\026" +
       ".kindred.v1.PutRequestH\000R\003put\0223\n\006delete\030" +
@@ -300,66 +300,71 @@ public final class KvProto extends com.google.protobuf.GeneratedFile {
       "te\0220\n\005touch\030\006 \001(\0132\030.kindred.v1.TouchRequ" +
       "estH\000R\005touch\0223\n\006update\030\007 \001(\0132\031.kindred.v" +
       "1.UpdateRequestH\000R\006update\0223\n\007timeout\030\005 \001" +
-      "(\0132\031.google.protobuf.DurationR\007timeoutB\004" +
-      "\n\002op\"I\n\020PipelineResponse\0225\n\007results\030\001 \003(" +
-      "\0132\033.kindred.v1.OperationResultR\007results\"" +
-      "\324\002\n\017OperationResult\022\016\n\002id\030\001 \001(\004R\002id\022.\n\006s" +
-      "tatus\030\002 \001(\0132\026.kindred.v1.ItemStatusR\006sta" +
-      "tus\022+\n\003get\030\003 \001(\0132\027.kindred.v1.GetRespons" +
-      "eH\000R\003get\022+\n\003put\030\004 \001(\0132\027.kindred.v1.PutRe" +
-      "sponseH\000R\003put\0224\n\006delete\030\005 \001(\0132\032.kindred." +
-      "v1.DeleteResponseH\000R\006delete\0221\n\005touch\030\006 \001" +
-      "(\0132\031.kindred.v1.TouchResponseH\000R\005touch\0224" +
-      "\n\006update\030\007 \001(\0132\032.kindred.v1.UpdateRespon" +
-      "seH\000R\006updateB\010\n\006result\"\215\001\n\026GetWriteOutco" +
-      "meRequest\022!\n\003key\030\001 \001(\0132\017.kindred.v1.KeyR" +
-      "\003key\022\035\n\nrequest_id\030\002 \001(\014R\trequestId\0221\n\007o" +
-      "ptions\030\003 \001(\0132\027.kindred.v1.ReadOptionsR\007o" +
-      "ptions\"\203\002\n\027GetWriteOutcomeResponse\022E\n\007ou" +
-      "tcome\030\001 \001(\0162+.kindred.v1.GetWriteOutcome" +
-      "Response.OutcomeR\007outcome\022!\n\003dot\030\002 \001(\0132\017" +
-      ".kindred.v1.DotR\003dot\022\030\n\007context\030\003 \001(\014R\007c" +
-      "ontext\"d\n\007Outcome\022\027\n\023OUTCOME_UNSPECIFIED" +
-      "\020\000\022\023\n\017OUTCOME_APPLIED\020\001\022\024\n\020OUTCOME_NOT_S" +
-      "EEN\020\002\"\004\010\003\020\003*\017OUTCOME_EXPIRED\"\355\002\n\013ScanReq" +
-      "uest\022*\n\005range\030\001 \001(\0132\024.kindred.v1.KeyRang" +
-      "eR\005range\0229\n\007content\030\002 \001(\0162\037.kindred.v1.S" +
-      "canRequest.ContentR\007content\0221\n\007options\030\003" +
-      " \001(\0132\027.kindred.v1.ReadOptionsR\007options\022!" +
-      "\n\014resume_token\030\004 \001(\014R\013resumeToken\022\024\n\005lim" +
-      "it\030\005 \001(\004R\005limit\022\030\n\007reverse\030\007 \001(\010R\007revers" +
-      "e\"q\n\007Content\022\027\n\023CONTENT_UNSPECIFIED\020\000\022\020\n" +
-      "\014CONTENT_KEYS\020\001\022\024\n\020CONTENT_VERSIONS\020\002\022\021\n" +
-      "\rCONTENT_COUNT\020\003\022\022\n\016CONTENT_GROUPS\020\004\"\244\001\n" +
-      "\014ScanResponse\022\'\n\004rows\030\001 \003(\0132\023.kindred.v1" +
-      ".ScanRowR\004rows\022!\n\014resume_token\030\002 \001(\014R\013re" +
-      "sumeToken\0224\n\010progress\030\003 \001(\0132\030.kindred.v1" +
-      ".ScanProgressR\010progress\022\022\n\004done\030\004 \001(\010R\004d" +
-      "one\"]\n\007ScanRow\022!\n\003key\030\001 \001(\0132\017.kindred.v1" +
-      ".KeyR\003key\022/\n\006result\030\002 \001(\0132\027.kindred.v1.G" +
-      "etResponseR\006result\"T\n\014ScanProgress\022\032\n\010fr" +
-      "action\030\001 \001(\001R\010fraction\022\022\n\004rows\030\002 \001(\004R\004ro" +
-      "ws\022\024\n\005bytes\030\003 \001(\004R\005bytes2\275\005\n\017KeyValueSer" +
-      "vice\0226\n\003Get\022\026.kindred.v1.GetRequest\032\027.ki" +
-      "ndred.v1.GetResponse\0226\n\003Put\022\026.kindred.v1" +
-      ".PutRequest\032\027.kindred.v1.PutResponse\022?\n\006" +
-      "Delete\022\031.kindred.v1.DeleteRequest\032\032.kind" +
-      "red.v1.DeleteResponse\022<\n\005Touch\022\030.kindred" +
-      ".v1.TouchRequest\032\031.kindred.v1.TouchRespo" +
-      "nse\022?\n\006Update\022\031.kindred.v1.UpdateRequest" +
-      "\032\032.kindred.v1.UpdateResponse\022G\n\010BatchGet" +
-      "\022\033.kindred.v1.BatchGetRequest\032\034.kindred." +
-      "v1.BatchGetResponse0\001\022M\n\nBatchWrite\022\035.ki" +
-      "ndred.v1.BatchWriteRequest\032\036.kindred.v1." +
-      "BatchWriteResponse0\001\022I\n\010Pipeline\022\033.kindr" +
-      "ed.v1.PipelineRequest\032\034.kindred.v1.Pipel" +
-      "ineResponse(\0010\001\022;\n\004Scan\022\027.kindred.v1.Sca" +
-      "nRequest\032\030.kindred.v1.ScanResponse0\001\022Z\n\017" +
-      "GetWriteOutcome\022\".kindred.v1.GetWriteOut" +
-      "comeRequest\032#.kindred.v1.GetWriteOutcome" +
-      "ResponseBa\n\rio.kindred.v1B\007KvProtoP\001\242\002\003K" +
-      "XX\252\002\nKindred.V1\312\002\nKindred\\V1\342\002\026Kindred\\V" +
-      "1\\GPBMetadata\352\002\013Kindred::V1b\006proto3"
+      "(\0132\031.google.protobuf.DurationR\007timeout\022%" +
+      "\n\013traceparent\030\010 \001(\tH\001R\013traceparent\210\001\001\022#\n" +
+      "\ntracestate\030\t \001(\tH\002R\ntracestate\210\001\001B\004\n\002op" +
+      "B\016\n\014_traceparentB\r\n\013_tracestate\"I\n\020Pipel" +
+      "ineResponse\0225\n\007results\030\001 \003(\0132\033.kindred.v" +
+      "1.OperationResultR\007results\"\324\002\n\017Operation" +
+      "Result\022\016\n\002id\030\001 \001(\004R\002id\022.\n\006status\030\002 \001(\0132\026" +
+      ".kindred.v1.ItemStatusR\006status\022+\n\003get\030\003 " +
+      "\001(\0132\027.kindred.v1.GetResponseH\000R\003get\022+\n\003p" +
+      "ut\030\004 \001(\0132\027.kindred.v1.PutResponseH\000R\003put" +
+      "\0224\n\006delete\030\005 \001(\0132\032.kindred.v1.DeleteResp" +
+      "onseH\000R\006delete\0221\n\005touch\030\006 \001(\0132\031.kindred." +
+      "v1.TouchResponseH\000R\005touch\0224\n\006update\030\007 \001(" +
+      "\0132\032.kindred.v1.UpdateResponseH\000R\006updateB" +
+      "\010\n\006result\"\215\001\n\026GetWriteOutcomeRequest\022!\n\003" +
+      "key\030\001 \001(\0132\017.kindred.v1.KeyR\003key\022\035\n\nreque" +
+      "st_id\030\002 \001(\014R\trequestId\0221\n\007options\030\003 \001(\0132" +
+      "\027.kindred.v1.ReadOptionsR\007options\"\203\002\n\027Ge" +
+      "tWriteOutcomeResponse\022E\n\007outcome\030\001 \001(\0162+" +
+      ".kindred.v1.GetWriteOutcomeResponse.Outc" +
+      "omeR\007outcome\022!\n\003dot\030\002 \001(\0132\017.kindred.v1.D" +
+      "otR\003dot\022\030\n\007context\030\003 \001(\014R\007context\"d\n\007Out" +
+      "come\022\027\n\023OUTCOME_UNSPECIFIED\020\000\022\023\n\017OUTCOME" +
+      "_APPLIED\020\001\022\024\n\020OUTCOME_NOT_SEEN\020\002\"\004\010\003\020\003*\017" +
+      "OUTCOME_EXPIRED\"\254\003\n\013ScanRequest\022*\n\005range" +
+      "\030\001 \001(\0132\024.kindred.v1.KeyRangeR\005range\0229\n\007c" +
+      "ontent\030\002 \001(\0162\037.kindred.v1.ScanRequest.Co" +
+      "ntentR\007content\0221\n\007options\030\003 \001(\0132\027.kindre" +
+      "d.v1.ReadOptionsR\007options\022!\n\014resume_toke" +
+      "n\030\004 \001(\014R\013resumeToken\022\024\n\005limit\030\005 \001(\004R\005lim" +
+      "it\022\030\n\007reverse\030\007 \001(\010R\007reverse\022*\n\016conflict" +
+      "s_only\030\010 \001(\010H\000R\rconflictsOnly\210\001\001\"q\n\007Cont" +
+      "ent\022\027\n\023CONTENT_UNSPECIFIED\020\000\022\020\n\014CONTENT_" +
+      "KEYS\020\001\022\024\n\020CONTENT_VERSIONS\020\002\022\021\n\rCONTENT_" +
+      "COUNT\020\003\022\022\n\016CONTENT_GROUPS\020\004B\021\n\017_conflict" +
+      "s_only\"\244\001\n\014ScanResponse\022\'\n\004rows\030\001 \003(\0132\023." +
+      "kindred.v1.ScanRowR\004rows\022!\n\014resume_token" +
+      "\030\002 \001(\014R\013resumeToken\0224\n\010progress\030\003 \001(\0132\030." +
+      "kindred.v1.ScanProgressR\010progress\022\022\n\004don" +
+      "e\030\004 \001(\010R\004done\"]\n\007ScanRow\022!\n\003key\030\001 \001(\0132\017." +
+      "kindred.v1.KeyR\003key\022/\n\006result\030\002 \001(\0132\027.ki" +
+      "ndred.v1.GetResponseR\006result\"T\n\014ScanProg" +
+      "ress\022\032\n\010fraction\030\001 \001(\001R\010fraction\022\022\n\004rows" +
+      "\030\002 \001(\004R\004rows\022\024\n\005bytes\030\003 \001(\004R\005bytes2\275\005\n\017K" +
+      "eyValueService\0226\n\003Get\022\026.kindred.v1.GetRe" +
+      "quest\032\027.kindred.v1.GetResponse\0226\n\003Put\022\026." +
+      "kindred.v1.PutRequest\032\027.kindred.v1.PutRe" +
+      "sponse\022?\n\006Delete\022\031.kindred.v1.DeleteRequ" +
+      "est\032\032.kindred.v1.DeleteResponse\022<\n\005Touch" +
+      "\022\030.kindred.v1.TouchRequest\032\031.kindred.v1." +
+      "TouchResponse\022?\n\006Update\022\031.kindred.v1.Upd" +
+      "ateRequest\032\032.kindred.v1.UpdateResponse\022G" +
+      "\n\010BatchGet\022\033.kindred.v1.BatchGetRequest\032" +
+      "\034.kindred.v1.BatchGetResponse0\001\022M\n\nBatch" +
+      "Write\022\035.kindred.v1.BatchWriteRequest\032\036.k" +
+      "indred.v1.BatchWriteResponse0\001\022I\n\010Pipeli" +
+      "ne\022\033.kindred.v1.PipelineRequest\032\034.kindre" +
+      "d.v1.PipelineResponse(\0010\001\022;\n\004Scan\022\027.kind" +
+      "red.v1.ScanRequest\032\030.kindred.v1.ScanResp" +
+      "onse0\001\022Z\n\017GetWriteOutcome\022\".kindred.v1.G" +
+      "etWriteOutcomeRequest\032#.kindred.v1.GetWr" +
+      "iteOutcomeResponseBa\n\rio.kindred.v1B\007KvP" +
+      "rotoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKindred\\V1\342\002" +
+      "\026Kindred\\V1\\GPBMetadata\352\002\013Kindred::V1b\006p" +
+      "roto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -493,7 +498,7 @@ public final class KvProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_Operation_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_Operation_descriptor,
-        new java.lang.String[] { "Id", "Get", "Put", "Delete", "Touch", "Update", "Timeout", "Op", });
+        new java.lang.String[] { "Id", "Get", "Put", "Delete", "Touch", "Update", "Timeout", "Traceparent", "Tracestate", "Op", });
     internal_static_kindred_v1_PipelineResponse_descriptor =
       getDescriptor().getMessageType(21);
     internal_static_kindred_v1_PipelineResponse_fieldAccessorTable = new
@@ -523,7 +528,7 @@ public final class KvProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_ScanRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ScanRequest_descriptor,
-        new java.lang.String[] { "Range", "Content", "Options", "ResumeToken", "Limit", "Reverse", });
+        new java.lang.String[] { "Range", "Content", "Options", "ResumeToken", "Limit", "Reverse", "ConflictsOnly", });
     internal_static_kindred_v1_ScanResponse_descriptor =
       getDescriptor().getMessageType(26);
     internal_static_kindred_v1_ScanResponse_fieldAccessorTable = new

@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private boolean runningOnly_ = false;
   /**
    * <pre>
-   * Whether to leave out operations that have ended.
+   * Whether to omit operations that have ended.
    * </pre>
    *
    * <code>bool running_only = 1 [json_name = "runningOnly"];</code>
@@ -370,7 +370,7 @@ private static final long serialVersionUID = 0L;
     private boolean runningOnly_ ;
     /**
      * <pre>
-     * Whether to leave out operations that have ended.
+     * Whether to omit operations that have ended.
      * </pre>
      *
      * <code>bool running_only = 1 [json_name = "runningOnly"];</code>
@@ -382,7 +382,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to leave out operations that have ended.
+     * Whether to omit operations that have ended.
      * </pre>
      *
      * <code>bool running_only = 1 [json_name = "runningOnly"];</code>
@@ -398,7 +398,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to leave out operations that have ended.
+     * Whether to omit operations that have ended.
      * </pre>
      *
      * <code>bool running_only = 1 [json_name = "runningOnly"];</code>

@@ -12,7 +12,7 @@ public interface ListOperationsRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to leave out operations that have ended.
+   * Whether to omit operations that have ended.
    * </pre>
    *
    * <code>bool running_only = 1 [json_name = "runningOnly"];</code>

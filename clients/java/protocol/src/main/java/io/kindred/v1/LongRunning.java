@@ -501,11 +501,11 @@ private static final long serialVersionUID = 0L;
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -529,11 +529,11 @@ private static final long serialVersionUID = 0L;
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -547,11 +547,11 @@ private static final long serialVersionUID = 0L;
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -570,11 +570,11 @@ private static final long serialVersionUID = 0L;
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -727,7 +727,7 @@ private static final long serialVersionUID = 0L;
   private boolean dryRun_ = false;
   /**
    * <pre>
-   * Whether the operation only counts keys and changes nothing.
+   * Whether the operation is a dry run, which counts keys without changing them.
    * </pre>
    *
    * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -2075,11 +2075,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2103,11 +2103,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2121,11 +2121,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2144,11 +2144,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2175,11 +2175,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2205,11 +2205,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2229,11 +2229,11 @@ private static final long serialVersionUID = 0L;
      * The work done so far, by counter name. Each name includes its unit.
      *
      * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-     * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-     * that were unavailable or not ready, and `detail` lists them.
+     * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+     * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
      *
-     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-     * during the deletion or had too few available replicas. Start the deletion again to remove them.
+     * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+     * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2588,7 +2588,7 @@ private static final long serialVersionUID = 0L;
     private boolean dryRun_ ;
     /**
      * <pre>
-     * Whether the operation only counts keys and changes nothing.
+     * Whether the operation is a dry run, which counts keys without changing them.
      * </pre>
      *
      * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -2600,7 +2600,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the operation only counts keys and changes nothing.
+     * Whether the operation is a dry run, which counts keys without changing them.
      * </pre>
      *
      * <code>bool dry_run = 11 [json_name = "dryRun"];</code>
@@ -2616,7 +2616,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the operation only counts keys and changes nothing.
+     * Whether the operation is a dry run, which counts keys without changing them.
      * </pre>
      *
      * <code>bool dry_run = 11 [json_name = "dryRun"];</code>

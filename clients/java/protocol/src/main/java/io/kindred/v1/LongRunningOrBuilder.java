@@ -138,11 +138,11 @@ public interface LongRunningOrBuilder extends
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -153,11 +153,11 @@ public interface LongRunningOrBuilder extends
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -175,11 +175,11 @@ public interface LongRunningOrBuilder extends
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -191,11 +191,11 @@ public interface LongRunningOrBuilder extends
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -208,11 +208,11 @@ public interface LongRunningOrBuilder extends
    * The work done so far, by counter name. Each name includes its unit.
    *
    * A repair reports `partitions_compared`, `keys_differing`, `keys_repaired`, `keys_left`, `bytes_exchanged` and
-   * `peers_skipped`. `keys_left` counts the keys that two replicas alone can't repair. `peers_skipped` counts the peers
-   * that were unavailable or not ready, and `detail` lists them.
+   * `peers_skipped`. `keys_left` counts the keys that can't be repaired by an exchange between just two replicas.
+   * `peers_skipped` counts the peers that were unavailable or not ready, and `detail` lists those peers.
    *
-   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. Here, `keys_left` counts the keys that changed
-   * during the deletion or had too few available replicas. Start the deletion again to remove them.
+   * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
+   * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -289,7 +289,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * Whether the operation only counts keys and changes nothing.
+   * Whether the operation is a dry run, which counts keys without changing them.
    * </pre>
    *
    * <code>bool dry_run = 11 [json_name = "dryRun"];</code>

@@ -59,7 +59,8 @@ private static final long serialVersionUID = 0L;
   private int sampled_ = 0;
   /**
    * <pre>
-   * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
+   * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+   * node doesn't have enough keys.
    * </pre>
    *
    * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -144,8 +145,8 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -157,8 +158,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -169,8 +170,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -182,8 +183,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -626,7 +627,8 @@ private static final long serialVersionUID = 0L;
     private int sampled_ ;
     /**
      * <pre>
-     * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
+     * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+     * node doesn't have enough keys.
      * </pre>
      *
      * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -638,7 +640,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
+     * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+     * node doesn't have enough keys.
      * </pre>
      *
      * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -654,7 +657,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
+     * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+     * node doesn't have enough keys.
      * </pre>
      *
      * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -920,8 +924,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -934,8 +938,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -946,8 +950,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -959,8 +963,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -973,8 +977,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -993,8 +997,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -1012,8 +1016,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -1031,8 +1035,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -1047,8 +1051,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-     * the call ran out of time before it could query those keys.
+     * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+     * than 0, the call ran out of time before it could query the remaining keys.
      * </pre>
      *
      * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>

@@ -12,7 +12,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * The number of keys that were compared on all their replicas. It is less than requested if the node has fewer keys.
+   * The number of keys that were compared across all their replicas. It is lower than the requested sample size if the
+   * node doesn't have enough keys.
    * </pre>
    *
    * <code>uint32 sampled = 1 [json_name = "sampled"];</code>
@@ -69,8 +70,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
 
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -80,8 +81,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
       getUnansweredByList();
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -90,8 +91,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
   int getUnansweredByCount();
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>
@@ -101,8 +102,8 @@ public interface MeasureDivergenceResponseOrBuilder extends
   java.lang.String getUnansweredBy(int index);
   /**
    * <pre>
-   * The IDs of the nodes that didn't respond for at least one key. If the list is empty although `unknown` is not 0,
-   * the call ran out of time before it could query those keys.
+   * The IDs of the nodes that failed to respond to at least one query. If the list is empty but `unknown` is greater
+   * than 0, the call ran out of time before it could query the remaining keys.
    * </pre>
    *
    * <code>repeated string unanswered_by = 5 [json_name = "unansweredBy"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
- * are set if changes of different types were made to the same path.
+ * The value of a CRDT. Each CRDT type uses the same field name as in `Change`. Usually only one field is set. Several
+ * fields are set if changes of different types were made to the same path.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.MergedValue}
@@ -717,8 +717,8 @@ io.kindred.v1.MergedValue defaultValue) {
   }
   /**
    * <pre>
-   * The value of a CRDT. Each type appears under the name that it has in `Change`. Usually one field is set, but several
-   * are set if changes of different types were made to the same path.
+   * The value of a CRDT. Each CRDT type uses the same field name as in `Change`. Usually only one field is set. Several
+   * fields are set if changes of different types were made to the same path.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.MergedValue}

@@ -68,7 +68,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * The ID of the node from its configuration, which is unique in the cluster.
+   * The node's configured ID, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ID of the node from its configuration, which is unique in the cluster.
+   * The node's configured ID, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -283,9 +283,10 @@ private static final long serialVersionUID = 0L;
   private double phi_ = 0D;
   /**
    * <pre>
-   * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-   * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-   * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+   * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+   * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+   * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+   * that it doesn't monitor directly.
    * </pre>
    *
    * <code>double phi = 6 [json_name = "phi"];</code>
@@ -302,8 +303,9 @@ private static final long serialVersionUID = 0L;
       com.google.protobuf.LazyStringArrayList.emptyList();
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -315,8 +317,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -327,8 +330,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -340,8 +344,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -460,8 +465,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp upSince_;
   /**
    * <pre>
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -473,8 +478,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -486,8 +491,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -563,8 +568,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration lastHeartbeatAgo_;
   /**
    * <pre>
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -576,8 +581,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -589,8 +594,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -1389,7 +1394,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * The ID of the node from its configuration, which is unique in the cluster.
+     * The node's configured ID, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1409,7 +1414,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration, which is unique in the cluster.
+     * The node's configured ID, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1430,7 +1435,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration, which is unique in the cluster.
+     * The node's configured ID, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1447,7 +1452,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration, which is unique in the cluster.
+     * The node's configured ID, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1461,7 +1466,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration, which is unique in the cluster.
+     * The node's configured ID, which is unique in the cluster.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -1834,9 +1839,10 @@ private static final long serialVersionUID = 0L;
     private double phi_ ;
     /**
      * <pre>
-     * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-     * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-     * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+     * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+     * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+     * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+     * that it doesn't monitor directly.
      * </pre>
      *
      * <code>double phi = 6 [json_name = "phi"];</code>
@@ -1848,9 +1854,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-     * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-     * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+     * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+     * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+     * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+     * that it doesn't monitor directly.
      * </pre>
      *
      * <code>double phi = 6 [json_name = "phi"];</code>
@@ -1866,9 +1873,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-     * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-     * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+     * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+     * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+     * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+     * that it doesn't monitor directly.
      * </pre>
      *
      * <code>double phi = 6 [json_name = "phi"];</code>
@@ -1891,8 +1899,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1905,8 +1914,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1917,8 +1927,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1930,8 +1941,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1944,8 +1956,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1964,8 +1977,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -1983,8 +1997,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -2002,8 +2017,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -2018,8 +2034,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-     * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+     * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+     * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+     * `include_tokens`.
      * </pre>
      *
      * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -2342,8 +2359,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> upSinceBuilder_;
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2354,8 +2371,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2370,8 +2387,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2389,8 +2406,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2408,8 +2425,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2434,8 +2451,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2452,8 +2469,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2465,8 +2482,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2481,8 +2498,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-     * between the two. It is unset if the node is not up.
+     * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+     * contact between the two nodes. It is unset if the node is not up.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -2642,8 +2659,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> lastHeartbeatAgoBuilder_;
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2654,8 +2671,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2670,8 +2687,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2689,8 +2706,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2708,8 +2725,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2734,8 +2751,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2752,8 +2769,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2765,8 +2782,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -2781,8 +2798,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-     * for the responding node itself.
+     * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+     * and for any node that it has never heard from directly.
      * </pre>
      *
      * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>

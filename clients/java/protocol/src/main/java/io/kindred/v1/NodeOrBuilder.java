@@ -12,7 +12,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The ID of the node from its configuration, which is unique in the cluster.
+   * The node's configured ID, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +21,7 @@ public interface NodeOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * The ID of the node from its configuration, which is unique in the cluster.
+   * The node's configured ID, which is unique in the cluster.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -113,9 +113,10 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The suspicion level from the phi accrual failure detector: -log10 of the probability that a heartbeat will still
-   * arrive, based on past heartbeat intervals. A node becomes suspect at 5 and can be declared failed at 8. The maximum
-   * is 1,000. The level is 0 for the responding node and for nodes that it doesn't monitor directly.
+   * The suspicion level from the phi accrual failure detector. It is -log10 of the probability that a heartbeat will
+   * still arrive, based on past heartbeat intervals. A node becomes suspect when phi reaches 5, and can be declared
+   * failed when phi reaches 8. The maximum value is 1,000. The responding node reports 0 for itself and for any node
+   * that it doesn't monitor directly.
    * </pre>
    *
    * <code>double phi = 6 [json_name = "phi"];</code>
@@ -125,8 +126,9 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -136,8 +138,9 @@ public interface NodeOrBuilder extends
       getTokensList();
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -146,8 +149,9 @@ public interface NodeOrBuilder extends
   int getTokensCount();
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -157,8 +161,9 @@ public interface NodeOrBuilder extends
   java.lang.String getTokens(int index);
   /**
    * <pre>
-   * The ring tokens of the node's virtual nodes, in ascending order. Each token is 16 lowercase hexadecimal digits,
-   * because a JavaScript number can't hold 64 bits. The list is filled only if the request sets `include_tokens`.
+   * The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
+   * digits, because a JavaScript number can't hold a 64-bit integer. The list is populated only if the request sets
+   * `include_tokens`.
    * </pre>
    *
    * <code>repeated string tokens = 7 [json_name = "tokens"];</code>
@@ -230,8 +235,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -240,8 +245,8 @@ public interface NodeOrBuilder extends
   boolean hasUpSince();
   /**
    * <pre>
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -250,8 +255,8 @@ public interface NodeOrBuilder extends
   com.google.protobuf.Timestamp getUpSince();
   /**
    * <pre>
-   * When the node came up. For a node other than the responding node, this is the start of uninterrupted contact
-   * between the two. It is unset if the node is not up.
+   * When the node came up. For a peer of the responding node, this is the start of the current period of uninterrupted
+   * contact between the two nodes. It is unset if the node is not up.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp up_since = 11 [json_name = "upSince"];</code>
@@ -290,8 +295,8 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -300,8 +305,8 @@ public interface NodeOrBuilder extends
   boolean hasLastHeartbeatAgo();
   /**
    * <pre>
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>
@@ -310,8 +315,8 @@ public interface NodeOrBuilder extends
   com.google.protobuf.Duration getLastHeartbeatAgo();
   /**
    * <pre>
-   * The time since the responding node last heard directly from this node. It is unset if that has never happened, and
-   * for the responding node itself.
+   * The time since the responding node last heard directly from this node. It is unset for the responding node itself,
+   * and for any node that it has never heard from directly.
    * </pre>
    *
    * <code>.google.protobuf.Duration last_heartbeat_ago = 14 [json_name = "lastHeartbeatAgo"];</code>

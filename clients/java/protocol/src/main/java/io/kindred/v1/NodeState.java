@@ -8,7 +8,7 @@ package io.kindred.v1;
 /**
  * <pre>
  * The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
- * are stored. It never changes which nodes are the replicas of a key.
+ * are stored. The state never affects which nodes are a key's replicas.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.NodeState}
@@ -42,7 +42,7 @@ public enum NodeState
   NODE_STATE_SUSPECT(3),
   /**
    * <pre>
-   * The node has been silent for so long that it is considered down. Its writes are stored as hints.
+   * The node has been silent for so long that it is considered down. Writes intended for it are stored as hints.
    * </pre>
    *
    * <code>NODE_STATE_FAILED = 4;</code>
@@ -86,7 +86,7 @@ public enum NodeState
   public static final int NODE_STATE_SUSPECT_VALUE = 3;
   /**
    * <pre>
-   * The node has been silent for so long that it is considered down. Its writes are stored as hints.
+   * The node has been silent for so long that it is considered down. Writes intended for it are stored as hints.
    * </pre>
    *
    * <code>NODE_STATE_FAILED = 4;</code>

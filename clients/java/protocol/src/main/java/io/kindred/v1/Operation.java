@@ -32,6 +32,8 @@ private static final long serialVersionUID = 0L;
     super(builder);
   }
   private Operation() {
+    traceparent_ = "";
+    tracestate_ = "";
   }
 
   public static final com.google.protobuf.Descriptors.Descriptor
@@ -335,8 +337,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration timeout_;
   /**
    * <pre>
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -348,8 +351,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -361,8 +365,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -370,6 +375,127 @@ private static final long serialVersionUID = 0L;
   @java.lang.Override
   public com.google.protobuf.DurationOrBuilder getTimeoutOrBuilder() {
     return timeout_ == null ? com.google.protobuf.Duration.getDefaultInstance() : timeout_;
+  }
+
+  public static final int TRACEPARENT_FIELD_NUMBER = 8;
+  @SuppressWarnings("serial")
+  private volatile java.lang.Object traceparent_ = "";
+  /**
+   * <pre>
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   * </pre>
+   *
+   * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+   * @return Whether the traceparent field is set.
+   */
+  @java.lang.Override
+  public boolean hasTraceparent() {
+    return ((bitField0_ & 0x00000002) != 0);
+  }
+  /**
+   * <pre>
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   * </pre>
+   *
+   * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+   * @return The traceparent.
+   */
+  @java.lang.Override
+  public java.lang.String getTraceparent() {
+    java.lang.Object ref = traceparent_;
+    if (ref instanceof java.lang.String) {
+      return (java.lang.String) ref;
+    } else {
+      com.google.protobuf.ByteString bs = 
+          (com.google.protobuf.ByteString) ref;
+      java.lang.String s = bs.toStringUtf8();
+      traceparent_ = s;
+      return s;
+    }
+  }
+  /**
+   * <pre>
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   * </pre>
+   *
+   * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+   * @return The bytes for traceparent.
+   */
+  @java.lang.Override
+  public com.google.protobuf.ByteString
+      getTraceparentBytes() {
+    java.lang.Object ref = traceparent_;
+    if (ref instanceof java.lang.String) {
+      com.google.protobuf.ByteString b = 
+          com.google.protobuf.ByteString.copyFromUtf8(
+              (java.lang.String) ref);
+      traceparent_ = b;
+      return b;
+    } else {
+      return (com.google.protobuf.ByteString) ref;
+    }
+  }
+
+  public static final int TRACESTATE_FIELD_NUMBER = 9;
+  @SuppressWarnings("serial")
+  private volatile java.lang.Object tracestate_ = "";
+  /**
+   * <pre>
+   * The W3C `tracestate` that belongs to `traceparent`.
+   * </pre>
+   *
+   * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+   * @return Whether the tracestate field is set.
+   */
+  @java.lang.Override
+  public boolean hasTracestate() {
+    return ((bitField0_ & 0x00000004) != 0);
+  }
+  /**
+   * <pre>
+   * The W3C `tracestate` that belongs to `traceparent`.
+   * </pre>
+   *
+   * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+   * @return The tracestate.
+   */
+  @java.lang.Override
+  public java.lang.String getTracestate() {
+    java.lang.Object ref = tracestate_;
+    if (ref instanceof java.lang.String) {
+      return (java.lang.String) ref;
+    } else {
+      com.google.protobuf.ByteString bs = 
+          (com.google.protobuf.ByteString) ref;
+      java.lang.String s = bs.toStringUtf8();
+      tracestate_ = s;
+      return s;
+    }
+  }
+  /**
+   * <pre>
+   * The W3C `tracestate` that belongs to `traceparent`.
+   * </pre>
+   *
+   * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+   * @return The bytes for tracestate.
+   */
+  @java.lang.Override
+  public com.google.protobuf.ByteString
+      getTracestateBytes() {
+    java.lang.Object ref = tracestate_;
+    if (ref instanceof java.lang.String) {
+      com.google.protobuf.ByteString b = 
+          com.google.protobuf.ByteString.copyFromUtf8(
+              (java.lang.String) ref);
+      tracestate_ = b;
+      return b;
+    } else {
+      return (com.google.protobuf.ByteString) ref;
+    }
   }
 
   private byte memoizedIsInitialized = -1;
@@ -407,6 +533,12 @@ private static final long serialVersionUID = 0L;
     if (opCase_ == 7) {
       output.writeMessage(7, (io.kindred.v1.UpdateRequest) op_);
     }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      com.google.protobuf.GeneratedMessage.writeString(output, 8, traceparent_);
+    }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      com.google.protobuf.GeneratedMessage.writeString(output, 9, tracestate_);
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -439,6 +571,12 @@ private static final long serialVersionUID = 0L;
       size += com.google.protobuf.CodedOutputStream
         .computeMessageSize(7, (io.kindred.v1.UpdateRequest) op_);
     }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      size += com.google.protobuf.GeneratedMessage.computeStringSize(8, traceparent_);
+    }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      size += com.google.protobuf.GeneratedMessage.computeStringSize(9, tracestate_);
+    }
     return size;
   }
   @java.lang.Override
@@ -469,6 +607,16 @@ private static final long serialVersionUID = 0L;
     if (hasTimeout()) {
       if (!getTimeout()
           .equals(other.getTimeout())) return false;
+    }
+    if (hasTraceparent() != other.hasTraceparent()) return false;
+    if (hasTraceparent()) {
+      if (!getTraceparent()
+          .equals(other.getTraceparent())) return false;
+    }
+    if (hasTracestate() != other.hasTracestate()) return false;
+    if (hasTracestate()) {
+      if (!getTracestate()
+          .equals(other.getTracestate())) return false;
     }
     if (!getOpCase().equals(other.getOpCase())) return false;
     switch (opCase_) {
@@ -512,6 +660,14 @@ private static final long serialVersionUID = 0L;
     if (hasTimeout()) {
       hash = (37 * hash) + TIMEOUT_FIELD_NUMBER;
       hash = (53 * hash) + getTimeout().hashCode();
+    }
+    if (hasTraceparent()) {
+      hash = (37 * hash) + TRACEPARENT_FIELD_NUMBER;
+      hash = (53 * hash) + getTraceparent().hashCode();
+    }
+    if (hasTracestate()) {
+      hash = (37 * hash) + TRACESTATE_FIELD_NUMBER;
+      hash = (53 * hash) + getTracestate().hashCode();
     }
     switch (opCase_) {
       case 2:
@@ -699,6 +855,8 @@ private static final long serialVersionUID = 0L;
         timeoutBuilder_.dispose();
         timeoutBuilder_ = null;
       }
+      traceparent_ = "";
+      tracestate_ = "";
       opCase_ = 0;
       op_ = null;
       return this;
@@ -745,6 +903,14 @@ private static final long serialVersionUID = 0L;
             : timeoutBuilder_.build();
         to_bitField0_ |= 0x00000001;
       }
+      if (((from_bitField0_ & 0x00000080) != 0)) {
+        result.traceparent_ = traceparent_;
+        to_bitField0_ |= 0x00000002;
+      }
+      if (((from_bitField0_ & 0x00000100) != 0)) {
+        result.tracestate_ = tracestate_;
+        to_bitField0_ |= 0x00000004;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -790,6 +956,16 @@ private static final long serialVersionUID = 0L;
       }
       if (other.hasTimeout()) {
         mergeTimeout(other.getTimeout());
+      }
+      if (other.hasTraceparent()) {
+        traceparent_ = other.traceparent_;
+        bitField0_ |= 0x00000080;
+        onChanged();
+      }
+      if (other.hasTracestate()) {
+        tracestate_ = other.tracestate_;
+        bitField0_ |= 0x00000100;
+        onChanged();
       }
       switch (other.getOpCase()) {
         case GET: {
@@ -887,6 +1063,16 @@ private static final long serialVersionUID = 0L;
               opCase_ = 7;
               break;
             } // case 58
+            case 66: {
+              traceparent_ = input.readStringRequireUtf8();
+              bitField0_ |= 0x00000080;
+              break;
+            } // case 66
+            case 74: {
+              tracestate_ = input.readStringRequireUtf8();
+              bitField0_ |= 0x00000100;
+              break;
+            } // case 74
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1848,8 +2034,9 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> timeoutBuilder_;
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1860,8 +2047,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1876,8 +2064,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1895,8 +2084,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1914,8 +2104,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1940,8 +2131,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1958,8 +2150,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1971,8 +2164,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -1987,8 +2181,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-     * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+     * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+     * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+     * deadline.
      * </pre>
      *
      * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -2005,6 +2200,218 @@ private static final long serialVersionUID = 0L;
         timeout_ = null;
       }
       return timeoutBuilder_;
+    }
+
+    private java.lang.Object traceparent_ = "";
+    /**
+     * <pre>
+     * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+     * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+     * </pre>
+     *
+     * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+     * @return Whether the traceparent field is set.
+     */
+    public boolean hasTraceparent() {
+      return ((bitField0_ & 0x00000080) != 0);
+    }
+    /**
+     * <pre>
+     * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+     * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+     * </pre>
+     *
+     * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+     * @return The traceparent.
+     */
+    public java.lang.String getTraceparent() {
+      java.lang.Object ref = traceparent_;
+      if (!(ref instanceof java.lang.String)) {
+        com.google.protobuf.ByteString bs =
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        traceparent_ = s;
+        return s;
+      } else {
+        return (java.lang.String) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+     * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+     * </pre>
+     *
+     * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+     * @return The bytes for traceparent.
+     */
+    public com.google.protobuf.ByteString
+        getTraceparentBytes() {
+      java.lang.Object ref = traceparent_;
+      if (ref instanceof String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        traceparent_ = b;
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+     * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+     * </pre>
+     *
+     * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+     * @param value The traceparent to set.
+     * @return This builder for chaining.
+     */
+    public Builder setTraceparent(
+        java.lang.String value) {
+      java.util.Objects.requireNonNull(value);
+      traceparent_ = value;
+      bitField0_ |= 0x00000080;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+     * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+     * </pre>
+     *
+     * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearTraceparent() {
+      traceparent_ = getDefaultInstance().getTraceparent();
+      bitField0_ = (bitField0_ & ~0x00000080);
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+     * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+     * </pre>
+     *
+     * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+     * @param value The bytes for traceparent to set.
+     * @return This builder for chaining.
+     */
+    public Builder setTraceparentBytes(
+        com.google.protobuf.ByteString value) {
+      java.util.Objects.requireNonNull(value);
+      checkByteStringIsUtf8(value);
+      traceparent_ = value;
+      bitField0_ |= 0x00000080;
+      onChanged();
+      return this;
+    }
+
+    private java.lang.Object tracestate_ = "";
+    /**
+     * <pre>
+     * The W3C `tracestate` that belongs to `traceparent`.
+     * </pre>
+     *
+     * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+     * @return Whether the tracestate field is set.
+     */
+    public boolean hasTracestate() {
+      return ((bitField0_ & 0x00000100) != 0);
+    }
+    /**
+     * <pre>
+     * The W3C `tracestate` that belongs to `traceparent`.
+     * </pre>
+     *
+     * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+     * @return The tracestate.
+     */
+    public java.lang.String getTracestate() {
+      java.lang.Object ref = tracestate_;
+      if (!(ref instanceof java.lang.String)) {
+        com.google.protobuf.ByteString bs =
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        tracestate_ = s;
+        return s;
+      } else {
+        return (java.lang.String) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The W3C `tracestate` that belongs to `traceparent`.
+     * </pre>
+     *
+     * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+     * @return The bytes for tracestate.
+     */
+    public com.google.protobuf.ByteString
+        getTracestateBytes() {
+      java.lang.Object ref = tracestate_;
+      if (ref instanceof String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        tracestate_ = b;
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The W3C `tracestate` that belongs to `traceparent`.
+     * </pre>
+     *
+     * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+     * @param value The tracestate to set.
+     * @return This builder for chaining.
+     */
+    public Builder setTracestate(
+        java.lang.String value) {
+      java.util.Objects.requireNonNull(value);
+      tracestate_ = value;
+      bitField0_ |= 0x00000100;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The W3C `tracestate` that belongs to `traceparent`.
+     * </pre>
+     *
+     * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearTracestate() {
+      tracestate_ = getDefaultInstance().getTracestate();
+      bitField0_ = (bitField0_ & ~0x00000100);
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The W3C `tracestate` that belongs to `traceparent`.
+     * </pre>
+     *
+     * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+     * @param value The bytes for tracestate to set.
+     * @return This builder for chaining.
+     */
+    public Builder setTracestateBytes(
+        com.google.protobuf.ByteString value) {
+      java.util.Objects.requireNonNull(value);
+      checkByteStringIsUtf8(value);
+      tracestate_ = value;
+      bitField0_ |= 0x00000100;
+      onChanged();
+      return this;
     }
 
     // @@protoc_insertion_point(builder_scope:kindred.v1.Operation)

@@ -157,8 +157,9 @@ public interface OperationOrBuilder extends
 
   /**
    * <pre>
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -167,8 +168,9 @@ public interface OperationOrBuilder extends
   boolean hasTimeout();
   /**
    * <pre>
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
@@ -177,13 +179,75 @@ public interface OperationOrBuilder extends
   com.google.protobuf.Duration getTimeout();
   /**
    * <pre>
-   * The timeout for this operation, measured from its arrival at the server. It must be greater than zero. The server
-   * shortens a timeout that exceeds its limit. Default: the server's timeout for calls without a deadline.
+   * The timeout for this operation, measured from when the server receives it. The timeout must be greater than zero.
+   * If it exceeds the server's limit, the server shortens it. Default: the server's timeout for calls without a
+   * deadline.
    * </pre>
    *
    * <code>.google.protobuf.Duration timeout = 5 [json_name = "timeout"];</code>
    */
   com.google.protobuf.DurationOrBuilder getTimeoutOrBuilder();
+
+  /**
+   * <pre>
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   * </pre>
+   *
+   * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+   * @return Whether the traceparent field is set.
+   */
+  boolean hasTraceparent();
+  /**
+   * <pre>
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   * </pre>
+   *
+   * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+   * @return The traceparent.
+   */
+  java.lang.String getTraceparent();
+  /**
+   * <pre>
+   * The W3C `traceparent` of the span that issued this operation. A stream carries the operations of many traces, so
+   * its headers can't hold this value. The server ignores an invalid value. Default: none, which starts a new trace.
+   * </pre>
+   *
+   * <code>optional string traceparent = 8 [json_name = "traceparent"];</code>
+   * @return The bytes for traceparent.
+   */
+  com.google.protobuf.ByteString
+      getTraceparentBytes();
+
+  /**
+   * <pre>
+   * The W3C `tracestate` that belongs to `traceparent`.
+   * </pre>
+   *
+   * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+   * @return Whether the tracestate field is set.
+   */
+  boolean hasTracestate();
+  /**
+   * <pre>
+   * The W3C `tracestate` that belongs to `traceparent`.
+   * </pre>
+   *
+   * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+   * @return The tracestate.
+   */
+  java.lang.String getTracestate();
+  /**
+   * <pre>
+   * The W3C `tracestate` that belongs to `traceparent`.
+   * </pre>
+   *
+   * <code>optional string tracestate = 9 [json_name = "tracestate"];</code>
+   * @return The bytes for tracestate.
+   */
+  com.google.protobuf.ByteString
+      getTracestateBytes();
 
   io.kindred.v1.Operation.OpCase getOpCase();
 }

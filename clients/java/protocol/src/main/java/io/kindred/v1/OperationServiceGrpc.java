@@ -4,8 +4,8 @@ import static io.grpc.MethodDescriptor.generateFullMethodName;
 
 /**
  * <pre>
- * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
- * until it stops.
+ * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+ * operations, which is lost when the node stops.
  * </pre>
  */
 @io.grpc.stub.annotations.GrpcGenerated
@@ -263,8 +263,8 @@ public final class OperationServiceGrpc {
 
   /**
    * <pre>
-   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-   * until it stops.
+   * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+   * operations, which is lost when the node stops.
    * </pre>
    */
   public interface AsyncService {
@@ -272,8 +272,9 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * (`OPERATION_RUNNING`).
      * </pre>
      */
     default void startRepair(io.kindred.v1.StartRepairRequest request,
@@ -284,8 +285,8 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     default void startDelete(io.kindred.v1.StartDeleteRequest request,
@@ -305,7 +306,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Returns the operations that the node remembers, newest first.
+     * Returns the operations in the node's history, newest first.
      * </pre>
      */
     default void listOperations(io.kindred.v1.ListOperationsRequest request,
@@ -325,8 +326,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-     * the operation.
+     * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+     * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+     * stream.
      * </pre>
      */
     default void watchOperation(io.kindred.v1.WatchOperationRequest request,
@@ -338,8 +340,8 @@ public final class OperationServiceGrpc {
   /**
    * Base class for the server implementation of the service OperationService.
    * <pre>
-   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-   * until it stops.
+   * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+   * operations, which is lost when the node stops.
    * </pre>
    */
   public static abstract class OperationServiceImplBase
@@ -353,8 +355,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do asynchronous rpc calls to service OperationService.
    * <pre>
-   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-   * until it stops.
+   * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+   * operations, which is lost when the node stops.
    * </pre>
    */
   public static final class OperationServiceStub
@@ -373,8 +375,9 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * (`OPERATION_RUNNING`).
      * </pre>
      */
     public void startRepair(io.kindred.v1.StartRepairRequest request,
@@ -386,8 +389,8 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public void startDelete(io.kindred.v1.StartDeleteRequest request,
@@ -409,7 +412,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Returns the operations that the node remembers, newest first.
+     * Returns the operations in the node's history, newest first.
      * </pre>
      */
     public void listOperations(io.kindred.v1.ListOperationsRequest request,
@@ -431,8 +434,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-     * the operation.
+     * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+     * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+     * stream.
      * </pre>
      */
     public void watchOperation(io.kindred.v1.WatchOperationRequest request,
@@ -445,8 +449,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do synchronous rpc calls to service OperationService.
    * <pre>
-   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-   * until it stops.
+   * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+   * operations, which is lost when the node stops.
    * </pre>
    */
   public static final class OperationServiceBlockingV2Stub
@@ -465,8 +469,9 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartRepairResponse startRepair(io.kindred.v1.StartRepairRequest request) throws io.grpc.StatusException {
@@ -477,8 +482,8 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartDeleteResponse startDelete(io.kindred.v1.StartDeleteRequest request) throws io.grpc.StatusException {
@@ -498,7 +503,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Returns the operations that the node remembers, newest first.
+     * Returns the operations in the node's history, newest first.
      * </pre>
      */
     public io.kindred.v1.ListOperationsResponse listOperations(io.kindred.v1.ListOperationsRequest request) throws io.grpc.StatusException {
@@ -518,8 +523,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-     * the operation.
+     * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+     * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+     * stream.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -533,8 +539,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do limited synchronous rpc calls to service OperationService.
    * <pre>
-   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-   * until it stops.
+   * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+   * operations, which is lost when the node stops.
    * </pre>
    */
   public static final class OperationServiceBlockingStub
@@ -553,8 +559,9 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartRepairResponse startRepair(io.kindred.v1.StartRepairRequest request) {
@@ -565,8 +572,8 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public io.kindred.v1.StartDeleteResponse startDelete(io.kindred.v1.StartDeleteRequest request) {
@@ -586,7 +593,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Returns the operations that the node remembers, newest first.
+     * Returns the operations in the node's history, newest first.
      * </pre>
      */
     public io.kindred.v1.ListOperationsResponse listOperations(io.kindred.v1.ListOperationsRequest request) {
@@ -606,8 +613,9 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Streams the state of an operation: immediately, whenever it makes progress, and when it ends. The stream ends with
-     * the operation.
+     * Streams the state of an operation. The server sends the current state immediately, and then sends an update
+     * whenever the operation makes progress. When the operation ends, the server sends the final state and closes the
+     * stream.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.WatchOperationResponse> watchOperation(
@@ -620,8 +628,8 @@ public final class OperationServiceGrpc {
   /**
    * A stub to allow clients to do ListenableFuture-style rpc calls to service OperationService.
    * <pre>
-   * Starts, monitors and cancels long-running operations on the responding node. A node remembers its last 100 operations
-   * until it stops.
+   * Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
+   * operations, which is lost when the node stops.
    * </pre>
    */
   public static final class OperationServiceFutureStub
@@ -640,8 +648,9 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts comparing the responding node's data with the other replicas and repairing the differences. To repair the
-     * whole cluster, call it on every node, as `kindred repair` does. A node runs one repair at a time, including dry
-     * runs. A second repair fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * whole cluster, call this method on every node, as `kindred repair` does. A node runs only one repair at a time, and
+     * a dry run counts as a repair. If a repair is already running, the call fails with `FAILED_PRECONDITION`
+     * (`OPERATION_RUNNING`).
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.StartRepairResponse> startRepair(
@@ -653,8 +662,8 @@ public final class OperationServiceGrpc {
     /**
      * <pre>
      * Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
-     * survive. A node runs one range deletion at a time, including dry runs. A second one fails with
-     * `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+     * survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
+     * already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.StartDeleteResponse> startDelete(
@@ -676,7 +685,7 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
-     * Returns the operations that the node remembers, newest first.
+     * Returns the operations in the node's history, newest first.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.ListOperationsResponse> listOperations(

@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Operation> operations_;
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -70,8 +70,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -83,8 +83,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -95,8 +95,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -107,8 +107,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -486,8 +486,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -501,8 +501,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -516,8 +516,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -531,8 +531,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -551,8 +551,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -570,8 +570,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -589,8 +589,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -609,8 +609,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -628,8 +628,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -647,8 +647,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -667,8 +667,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -685,8 +685,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -703,8 +703,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -715,8 +715,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -730,8 +730,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -746,8 +746,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -758,8 +758,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -771,8 +771,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-     * differently.
+     * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+     * necessarily get their results in one message.
      * </pre>
      *
      * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>

@@ -12,8 +12,8 @@ public interface PipelineRequestOrBuilder extends
 
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -22,8 +22,8 @@ public interface PipelineRequestOrBuilder extends
       getOperationsList();
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -31,8 +31,8 @@ public interface PipelineRequestOrBuilder extends
   io.kindred.v1.Operation getOperations(int index);
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -40,8 +40,8 @@ public interface PipelineRequestOrBuilder extends
   int getOperationsCount();
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>
@@ -50,8 +50,8 @@ public interface PipelineRequestOrBuilder extends
       getOperationsOrBuilderList();
   /**
    * <pre>
-   * The operations that are ready to send, up to 1,000, in a message of at most 4 MiB. The server may group the results
-   * differently.
+   * A list of up to 1,000 operations. The message can be at most 4 MiB. Operations that are sent in one message don't
+   * necessarily get their results in one message.
    * </pre>
    *
    * <code>repeated .kindred.v1.Operation operations = 1 [json_name = "operations"];</code>

@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * The ID of the node from its configuration.
+   * The node's configured ID.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -80,7 +80,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ID of the node from its configuration.
+   * The node's configured ID.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -475,7 +475,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * The ID of the node from its configuration.
+     * The node's configured ID.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -495,7 +495,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration.
+     * The node's configured ID.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -516,7 +516,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration.
+     * The node's configured ID.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -533,7 +533,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration.
+     * The node's configured ID.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -547,7 +547,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the node from its configuration.
+     * The node's configured ID.
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>

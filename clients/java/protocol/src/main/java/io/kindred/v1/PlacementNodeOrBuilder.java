@@ -12,7 +12,7 @@ public interface PlacementNodeOrBuilder extends
 
   /**
    * <pre>
-   * The ID of the node from its configuration.
+   * The node's configured ID.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -21,7 +21,7 @@ public interface PlacementNodeOrBuilder extends
   java.lang.String getId();
   /**
    * <pre>
-   * The ID of the node from its configuration.
+   * The node's configured ID.
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>

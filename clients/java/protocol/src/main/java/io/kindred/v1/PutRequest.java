@@ -218,9 +218,9 @@ private static final long serialVersionUID = 0L;
   public static final int CONTEXT_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -232,9 +232,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -335,8 +335,8 @@ private static final long serialVersionUID = 0L;
   public static final int TTL_FIELD_NUMBER = 6;
   /**
    * <pre>
-   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-   * than zero and at most 100 years.
+   * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+   * greater than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -348,8 +348,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-   * than zero and at most 100 years.
+   * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+   * greater than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -364,8 +364,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-   * than zero and at most 100 years.
+   * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+   * greater than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -428,8 +428,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-   * time applies. The new version never expires if one of those values never expires, or if the write replaces
-   * nothing. Must be true if set.
+   * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+   * never expires if there is no value to replace. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -442,8 +442,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-   * time applies. The new version never expires if one of those values never expires, or if the write replaces
-   * nothing. Must be true if set.
+   * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+   * never expires if there is no value to replace. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -499,8 +499,8 @@ private static final long serialVersionUID = 0L;
   private boolean returnCurrent_ = false;
   /**
    * <pre>
-   * Whether to return the current value when the condition is false. Default: false, which returns only the current
-   * revision and context.
+   * Whether to return the current value when the condition is false. Default: false, in which case the response
+   * contains only the current revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -512,8 +512,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether to return the current value when the condition is false. Default: false, which returns only the current
-   * revision and context.
+   * Whether to return the current value when the condition is false. Default: false, in which case the response
+   * contains only the current revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -1515,9 +1515,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1528,9 +1528,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1544,9 +1544,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1562,9 +1562,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-     * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-     * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1840,8 +1840,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> ttlBuilder_;
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1853,8 +1853,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1876,8 +1876,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1895,8 +1895,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1914,8 +1914,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1942,8 +1942,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1966,8 +1966,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1977,8 +1977,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -1996,8 +1996,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-     * than zero and at most 100 years.
+     * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+     * greater than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -2209,8 +2209,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * time applies. The new version never expires if one of those values never expires, or if the write replaces
-     * nothing. Must be true if set.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+     * never expires if there is no value to replace. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2222,8 +2222,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * time applies. The new version never expires if one of those values never expires, or if the write replaces
-     * nothing. Must be true if set.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+     * never expires if there is no value to replace. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2238,8 +2238,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * time applies. The new version never expires if one of those values never expires, or if the write replaces
-     * nothing. Must be true if set.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+     * never expires if there is no value to replace. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2256,8 +2256,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-     * time applies. The new version never expires if one of those values never expires, or if the write replaces
-     * nothing. Must be true if set.
+     * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+     * never expires if there is no value to replace. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -2430,8 +2430,8 @@ private static final long serialVersionUID = 0L;
     private boolean returnCurrent_ ;
     /**
      * <pre>
-     * Whether to return the current value when the condition is false. Default: false, which returns only the current
-     * revision and context.
+     * Whether to return the current value when the condition is false. Default: false, in which case the response
+     * contains only the current revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -2443,8 +2443,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to return the current value when the condition is false. Default: false, which returns only the current
-     * revision and context.
+     * Whether to return the current value when the condition is false. Default: false, in which case the response
+     * contains only the current revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -2456,8 +2456,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to return the current value when the condition is false. Default: false, which returns only the current
-     * revision and context.
+     * Whether to return the current value when the condition is false. Default: false, in which case the response
+     * contains only the current revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -2473,8 +2473,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to return the current value when the condition is false. Default: false, which returns only the current
-     * revision and context.
+     * Whether to return the current value when the condition is false. Default: false, in which case the response
+     * contains only the current revision and context.
      * </pre>
      *
      * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>

@@ -66,9 +66,9 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -77,9 +77,9 @@ public interface PutRequestOrBuilder extends
   boolean hasContext();
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that it
-   * covers. An empty context is treated as unset. A context that is corrupt or belongs to another key fails with
-   * `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
+   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -147,8 +147,8 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-   * than zero and at most 100 years.
+   * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+   * greater than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -157,8 +157,8 @@ public interface PutRequestOrBuilder extends
   boolean hasTtl();
   /**
    * <pre>
-   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-   * than zero and at most 100 years.
+   * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+   * greater than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -167,8 +167,8 @@ public interface PutRequestOrBuilder extends
   com.google.protobuf.Duration getTtl();
   /**
    * <pre>
-   * The time from the write until the version expires, measured by the coordinating node's clock. It must be greater
-   * than zero and at most 100 years.
+   * How long after the write the version expires, as measured by the coordinating node's clock. The TTL must be
+   * greater than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 6 [json_name = "ttl"];</code>
@@ -208,8 +208,8 @@ public interface PutRequestOrBuilder extends
   /**
    * <pre>
    * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-   * time applies. The new version never expires if one of those values never expires, or if the write replaces
-   * nothing. Must be true if set.
+   * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+   * never expires if there is no value to replace. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -219,8 +219,8 @@ public interface PutRequestOrBuilder extends
   /**
    * <pre>
    * Keeps the expiration time of the value that this write replaces. If the write replaces several values, the latest
-   * time applies. The new version never expires if one of those values never expires, or if the write replaces
-   * nothing. Must be true if set.
+   * expiration time applies. If any of those values has no expiration time, the new version never expires. It also
+   * never expires if there is no value to replace. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool keep_expiry = 8 [json_name = "keepExpiry"];</code>
@@ -257,8 +257,8 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to return the current value when the condition is false. Default: false, which returns only the current
-   * revision and context.
+   * Whether to return the current value when the condition is false. Default: false, in which case the response
+   * contains only the current revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>
@@ -267,8 +267,8 @@ public interface PutRequestOrBuilder extends
   boolean hasReturnCurrent();
   /**
    * <pre>
-   * Whether to return the current value when the condition is false. Default: false, which returns only the current
-   * revision and context.
+   * Whether to return the current value when the condition is false. Default: false, in which case the response
+   * contains only the current revision and context.
    * </pre>
    *
    * <code>optional bool return_current = 10 [json_name = "returnCurrent"];</code>

@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private boolean applied_ = false;
   /**
    * <pre>
-   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-   * was written.
+   * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+   * not met and nothing was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -71,8 +71,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-   * was written.
+   * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+   * not met and nothing was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -87,9 +87,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-   * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-   * applied, the context covers the current state.
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+   * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+   * not applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -180,7 +180,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the write had been replicated when the server responded.
+   * The replication status of the write at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -192,7 +192,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had been replicated when the server responded.
+   * The replication status of the write at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -204,7 +204,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had been replicated when the server responded.
+   * The replication status of the write at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -218,13 +218,13 @@ private static final long serialVersionUID = 0L;
   private int versionsHeld_ = 0;
   /**
    * <pre>
-   * The number of versions, including deletions, that a read of the coordinating replica would have returned right
-   * after this write. Other replicas may have more.
+   * The number of versions, including deletions, that a read from the coordinating replica would have returned right
+   * after this write. Other replicas may have more versions.
    *
-   * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-   * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-   * since been replaced, or because the write is stored only as hints so far.
+   * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+   * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+   * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
    * </pre>
    *
    * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -239,8 +239,8 @@ private static final long serialVersionUID = 0L;
   private long revision_ = 0L;
   /**
    * <pre>
-   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-   * linearizable buckets. A lock uses it as its fencing token.
+   * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+   * buckets. Locks use the revision as their fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -252,8 +252,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-   * linearizable buckets. A lock uses it as its fencing token.
+   * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+   * buckets. Locks use the revision as their fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -770,8 +770,8 @@ private static final long serialVersionUID = 0L;
     private boolean applied_ ;
     /**
      * <pre>
-     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-     * was written.
+     * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+     * not met and nothing was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -783,8 +783,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-     * was written.
+     * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+     * not met and nothing was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -796,8 +796,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-     * was written.
+     * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+     * not met and nothing was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -813,8 +813,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-     * was written.
+     * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+     * not met and nothing was written.
      * </pre>
      *
      * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -830,9 +830,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-     * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-     * applied, the context covers the current state.
+     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+     * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+     * not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -844,9 +844,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-     * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-     * applied, the context covers the current state.
+     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+     * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+     * not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -862,9 +862,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-     * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-     * applied, the context covers the current state.
+     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+     * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+     * not applied, the context covers the current state.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1192,7 +1192,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1203,7 +1203,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1218,7 +1218,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1236,7 +1236,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1254,7 +1254,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1279,7 +1279,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1296,7 +1296,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1308,7 +1308,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1323,7 +1323,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded.
+     * The replication status of the write at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -1345,13 +1345,13 @@ private static final long serialVersionUID = 0L;
     private int versionsHeld_ ;
     /**
      * <pre>
-     * The number of versions, including deletions, that a read of the coordinating replica would have returned right
-     * after this write. Other replicas may have more.
+     * The number of versions, including deletions, that a read from the coordinating replica would have returned right
+     * after this write. Other replicas may have more versions.
      *
-     * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-     * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-     * since been replaced, or because the write is stored only as hints so far.
+     * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+     * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+     * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1363,13 +1363,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of versions, including deletions, that a read of the coordinating replica would have returned right
-     * after this write. Other replicas may have more.
+     * The number of versions, including deletions, that a read from the coordinating replica would have returned right
+     * after this write. Other replicas may have more versions.
      *
-     * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-     * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-     * since been replaced, or because the write is stored only as hints so far.
+     * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+     * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+     * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1385,13 +1385,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of versions, including deletions, that a read of the coordinating replica would have returned right
-     * after this write. Other replicas may have more.
+     * The number of versions, including deletions, that a read from the coordinating replica would have returned right
+     * after this write. Other replicas may have more versions.
      *
-     * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-     * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-     * since been replaced, or because the write is stored only as hints so far.
+     * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+     * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+     * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+     * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
      * </pre>
      *
      * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -1407,8 +1407,8 @@ private static final long serialVersionUID = 0L;
     private long revision_ ;
     /**
      * <pre>
-     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-     * linearizable buckets. A lock uses it as its fencing token.
+     * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+     * buckets. Locks use the revision as their fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1420,8 +1420,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-     * linearizable buckets. A lock uses it as its fencing token.
+     * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+     * buckets. Locks use the revision as their fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1433,8 +1433,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-     * linearizable buckets. A lock uses it as its fencing token.
+     * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+     * buckets. Locks use the revision as their fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -1450,8 +1450,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-     * linearizable buckets. A lock uses it as its fencing token.
+     * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+     * buckets. Locks use the revision as their fencing token.
      * </pre>
      *
      * <code>optional uint64 revision = 7 [json_name = "revision"];</code>

@@ -12,8 +12,8 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-   * was written.
+   * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+   * not met and nothing was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -22,8 +22,8 @@ public interface PutResponseOrBuilder extends
   boolean hasApplied();
   /**
    * <pre>
-   * Whether the value was stored, set only in linearizable buckets. If it is false, the condition was false and nothing
-   * was written.
+   * Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
+   * not met and nothing was written.
    * </pre>
    *
    * <code>optional bool applied = 1 [json_name = "applied"];</code>
@@ -33,9 +33,9 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it to the next write of
-   * this key, or as `ReadOptions.min_context` to read this write at any consistency level. If the write was not
-   * applied, the context covers the current state.
+   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+   * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
+   * not applied, the context covers the current state.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -99,7 +99,7 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the write had been replicated when the server responded.
+   * The replication status of the write at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -108,7 +108,7 @@ public interface PutResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the write had been replicated when the server responded.
+   * The replication status of the write at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -117,7 +117,7 @@ public interface PutResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the write had been replicated when the server responded.
+   * The replication status of the write at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 5 [json_name = "report"];</code>
@@ -126,13 +126,13 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * The number of versions, including deletions, that a read of the coordinating replica would have returned right
-   * after this write. Other replicas may have more.
+   * The number of versions, including deletions, that a read from the coordinating replica would have returned right
+   * after this write. Other replicas may have more versions.
    *
-   * A value of 1 means that this write is the only version. A greater value means that there were concurrent writes, or
-   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key with `context` as `ReadOptions.min_context` and
-   * resolve the conflict. A value of 0 means that the number is unknown, because this is a retry of a write that has
-   * since been replaced, or because the write is stored only as hints so far.
+   * A count of 1 means that this write is the only version. A higher count means that there were concurrent writes, or
+   * that you used `BLIND_WRITE_ADD_SIBLING`. In that case, read the key, passing `context` as
+   * `ReadOptions.min_context`, and resolve the conflict. A count of 0 means that the number is unknown. This happens if
+   * you retry a write that has since been replaced, or if the write has so far been stored only as hints.
    * </pre>
    *
    * <code>uint32 versions_held = 6 [json_name = "versionsHeld"];</code>
@@ -142,8 +142,8 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-   * linearizable buckets. A lock uses it as its fencing token.
+   * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+   * buckets. Locks use the revision as their fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>
@@ -152,8 +152,8 @@ public interface PutResponseOrBuilder extends
   boolean hasRevision();
   /**
    * <pre>
-   * The revision that this write gave the key, or the current revision if nothing was written. It is set only in
-   * linearizable buckets. A lock uses it as its fencing token.
+   * The key's revision after this write, or its current revision if nothing was written. It is set only in linearizable
+   * buckets. Locks use the revision as their fencing token.
    * </pre>
    *
    * <code>optional uint64 revision = 7 [json_name = "revision"];</code>

@@ -143,8 +143,8 @@ private static final long serialVersionUID = 0L;
   public static final int REPLICAS_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -156,8 +156,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -175,10 +175,11 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString minContext_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
-   * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
-   * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
-   * never returns an older state. Default: empty, which sets no requirement.
+   * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+   * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
+   * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
+   * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
+   * requirement.
    * </pre>
    *
    * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -219,7 +220,7 @@ private static final long serialVersionUID = 0L;
   private boolean omitData_ = false;
   /**
    * <pre>
-   * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
+   * Whether to omit `Value.data` and return only the versions, the context and the report. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -245,9 +246,9 @@ private static final long serialVersionUID = 0L;
           };
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -260,9 +261,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -274,9 +275,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -289,9 +290,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -304,9 +305,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -904,8 +905,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -916,8 +917,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -931,8 +932,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -948,8 +949,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -967,10 +968,11 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString minContext_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
-     * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
-     * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
-     * never returns an older state. Default: empty, which sets no requirement.
+     * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+     * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
+     * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
+     * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
+     * requirement.
      * </pre>
      *
      * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -982,10 +984,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
-     * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
-     * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
-     * never returns an older state. Default: empty, which sets no requirement.
+     * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+     * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
+     * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
+     * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
+     * requirement.
      * </pre>
      *
      * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -1001,10 +1004,11 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
-     * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
-     * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
-     * never returns an older state. Default: empty, which sets no requirement.
+     * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+     * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
+     * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
+     * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
+     * requirement.
      * </pre>
      *
      * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -1092,7 +1096,7 @@ private static final long serialVersionUID = 0L;
     private boolean omitData_ ;
     /**
      * <pre>
-     * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
+     * Whether to omit `Value.data` and return only the versions, the context and the report. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1104,7 +1108,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
+     * Whether to omit `Value.data` and return only the versions, the context and the report. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1120,7 +1124,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
+     * Whether to omit `Value.data` and return only the versions, the context and the report. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1142,9 +1146,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1156,9 +1160,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1169,9 +1173,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1183,9 +1187,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1204,9 +1208,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1222,9 +1226,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1243,9 +1247,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1259,9 +1263,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1274,9 +1278,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1288,9 +1292,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1307,9 +1311,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -1324,9 +1328,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-     * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-     * Default: empty, which never weakens the level.
+     * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+     * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+     * Default: empty, which means that the read never falls back to a weaker level.
      * </pre>
      *
      * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>

@@ -40,8 +40,8 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -50,8 +50,8 @@ public interface ReadOptionsOrBuilder extends
   boolean hasReplicas();
   /**
    * <pre>
-   * An explicit number of replicas (R), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (R), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -61,10 +61,11 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The result includes every write that the context
-   * covers, which gives you read-your-writes and monotonic reads at any consistency level without relying on clocks.
-   * The server queries more replicas until it has that state, or fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`). It
-   * never returns an older state. Default: empty, which sets no requirement.
+   * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+   * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
+   * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
+   * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
+   * requirement.
    * </pre>
    *
    * <code>bytes min_context = 3 [json_name = "minContext"];</code>
@@ -93,7 +94,7 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Whether to leave out `Value.data` and return only the versions, the context and the report. Default: false.
+   * Whether to omit `Value.data` and return only the versions, the context and the report. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -103,9 +104,9 @@ public interface ReadOptionsOrBuilder extends
 
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -114,9 +115,9 @@ public interface ReadOptionsOrBuilder extends
   java.util.List<io.kindred.v1.ConsistencyLevel> getFallbackList();
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -125,9 +126,9 @@ public interface ReadOptionsOrBuilder extends
   int getFallbackCount();
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -137,9 +138,9 @@ public interface ReadOptionsOrBuilder extends
   io.kindred.v1.ConsistencyLevel getFallback(int index);
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>
@@ -149,9 +150,9 @@ public interface ReadOptionsOrBuilder extends
   getFallbackValueList();
   /**
    * <pre>
-   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list has at most 9
-   * levels, and none may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
-   * Default: empty, which never weakens the level.
+   * Weaker consistency levels to try, in order, if the requested level can't be met in time. The list can have up to 9
+   * levels, and no level may be stronger than the one before it. `ReadReport.achieved` reports the level that was used.
+   * Default: empty, which means that the read never falls back to a weaker level.
    * </pre>
    *
    * <code>repeated .kindred.v1.ConsistencyLevel fallback = 6 [json_name = "fallback"];</code>

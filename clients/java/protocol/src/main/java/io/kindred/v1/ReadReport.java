@@ -58,8 +58,8 @@ private static final long serialVersionUID = 0L;
   private int achieved_ = 0;
   /**
    * <pre>
-   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-   * is unspecified if the request gave an explicit number of replicas.
+   * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+   * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -70,8 +70,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-   * is unspecified if the request gave an explicit number of replicas.
+   * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+   * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -646,8 +646,8 @@ private static final long serialVersionUID = 0L;
     private int achieved_ = 0;
     /**
      * <pre>
-     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-     * is unspecified if the request gave an explicit number of replicas.
+     * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+     * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -658,8 +658,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-     * is unspecified if the request gave an explicit number of replicas.
+     * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+     * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -674,8 +674,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-     * is unspecified if the request gave an explicit number of replicas.
+     * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+     * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -688,8 +688,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-     * is unspecified if the request gave an explicit number of replicas.
+     * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+     * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -706,8 +706,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-     * is unspecified if the request gave an explicit number of replicas.
+     * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+     * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>

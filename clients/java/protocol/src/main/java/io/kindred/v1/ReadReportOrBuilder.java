@@ -12,8 +12,8 @@ public interface ReadReportOrBuilder extends
 
   /**
    * <pre>
-   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-   * is unspecified if the request gave an explicit number of replicas.
+   * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+   * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -22,8 +22,8 @@ public interface ReadReportOrBuilder extends
   int getAchievedValue();
   /**
    * <pre>
-   * The consistency level that was met: the requested level, the bucket's default or one of `ReadOptions.fallback`. It
-   * is unspecified if the request gave an explicit number of replicas.
+   * The consistency level that was met: the requested level, the bucket's default, or one of the levels in
+   * `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>

@@ -105,8 +105,8 @@ private static final long serialVersionUID = 0L;
   private int reason_ = 0;
   /**
    * <pre>
-   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+   * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -117,8 +117,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+   * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -546,8 +546,8 @@ private static final long serialVersionUID = 0L;
     private int reason_ = 0;
     /**
      * <pre>
-     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+     * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -558,8 +558,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+     * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -574,8 +574,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+     * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -588,8 +588,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+     * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -606,8 +606,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-     * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+     * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+     * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
      * </pre>
      *
      * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>

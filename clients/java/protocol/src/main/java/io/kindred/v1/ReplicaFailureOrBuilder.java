@@ -32,8 +32,8 @@ public interface ReplicaFailureOrBuilder extends
 
   /**
    * <pre>
-   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+   * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>
@@ -42,8 +42,8 @@ public interface ReplicaFailureOrBuilder extends
   int getReasonValue();
   /**
    * <pre>
-   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED`, `STORAGE_FAILED`,
-   * `DISK_FULL`, or `REPLICA_FAILURE` for any other cause.
+   * The cause: `QUORUM_TIMEOUT` if the replica didn't respond in time, `NODE_OVERLOADED` if it was overloaded,
+   * `STORAGE_FAILED` if its storage failed or its record is corrupt, or `REPLICA_FAILURE` for any other cause.
    * </pre>
    *
    * <code>.kindred.v1.ErrorReason reason = 2 [json_name = "reason"];</code>

@@ -8,10 +8,10 @@ package io.kindred.v1;
 /**
  * <pre>
  * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
- * has no effect, no matter when it arrives or through which node.
+ * has no effect, no matter when it arrives or which node receives it.
  *
- * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
- * determines its outcome: an amount that the next total leaves out is not counted.
+ * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, you decide
+ * whether its increments count. Include them in the next call's total to count them, or leave them out to discard them.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.RunningTotal}
@@ -61,9 +61,10 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString writerId_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-   * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-   * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+   * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+   * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+   * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+   * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    * </pre>
    *
    * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -294,10 +295,10 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The total that one client has added to a counter so far. The counter stores each client's total, so a duplicate call
-   * has no effect, no matter when it arrives or through which node.
+   * has no effect, no matter when it arrives or which node receives it.
    *
-   * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, the next call
-   * determines its outcome: an amount that the next total leaves out is not counted.
+   * A client keeps one call in flight and accumulates further increments while it waits. If a call fails, you decide
+   * whether its increments count. Include them in the next call's total to count them, or leave them out to discard them.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.RunningTotal}
@@ -460,9 +461,10 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString writerId_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-     * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-     * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+     * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+     * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+     * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+     * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
      * </pre>
      *
      * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -474,9 +476,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-     * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-     * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+     * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+     * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+     * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+     * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
      * </pre>
      *
      * <code>bytes writer_id = 1 [json_name = "writerId"];</code>
@@ -492,9 +495,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-     * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-     * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+     * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+     * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+     * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+     * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
      * </pre>
      *
      * <code>bytes writer_id = 1 [json_name = "writerId"];</code>

@@ -12,9 +12,10 @@ public interface RunningTotalOrBuilder extends
 
   /**
    * <pre>
-   * The ID of this client for this counter. Leave it empty in the first call, which adds nothing and has no sequence
-   * number, and then use the ID from `UpdateResponse.writer_id`. A counter remembers 4,096 clients and evicts the one
-   * that has been idle the longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
+   * The ID that identifies this client to the counter. To get an ID, make an initial call that leaves this field and
+   * `sequence` unset. That call doesn't change the count, and it returns the ID in `UpdateResponse.writer_id`. A
+   * counter tracks up to 4,096 clients. When it needs room for another, it evicts the client that has been idle the
+   * longest. A call from an evicted client fails with `FAILED_PRECONDITION` (`WRITER_EXPIRED`).
    * </pre>
    *
    * <code>bytes writer_id = 1 [json_name = "writerId"];</code>

@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   private long rows_ = 0L;
   /**
    * <pre>
-   * The number of keys found. It is also set with `CONTENT_COUNT`.
+   * The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
    * </pre>
    *
    * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -86,7 +86,8 @@ private static final long serialVersionUID = 0L;
   private long bytes_ = 0L;
   /**
    * <pre>
-   * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
+   * The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+   * values.
    * </pre>
    *
    * <code>uint64 bytes = 3 [json_name = "bytes"];</code>
@@ -493,7 +494,7 @@ private static final long serialVersionUID = 0L;
     private long rows_ ;
     /**
      * <pre>
-     * The number of keys found. It is also set with `CONTENT_COUNT`.
+     * The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
      * </pre>
      *
      * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -505,7 +506,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of keys found. It is also set with `CONTENT_COUNT`.
+     * The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
      * </pre>
      *
      * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -521,7 +522,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The number of keys found. It is also set with `CONTENT_COUNT`.
+     * The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
      * </pre>
      *
      * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -537,7 +538,8 @@ private static final long serialVersionUID = 0L;
     private long bytes_ ;
     /**
      * <pre>
-     * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
+     * The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+     * values.
      * </pre>
      *
      * <code>uint64 bytes = 3 [json_name = "bytes"];</code>
@@ -549,7 +551,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
+     * The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+     * values.
      * </pre>
      *
      * <code>uint64 bytes = 3 [json_name = "bytes"];</code>
@@ -565,7 +568,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
+     * The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+     * values.
      * </pre>
      *
      * <code>uint64 bytes = 3 [json_name = "bytes"];</code>

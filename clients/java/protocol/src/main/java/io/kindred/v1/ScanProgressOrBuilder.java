@@ -22,7 +22,7 @@ public interface ScanProgressOrBuilder extends
 
   /**
    * <pre>
-   * The number of keys found. It is also set with `CONTENT_COUNT`.
+   * The number of keys found so far. This field is set even if the scan uses `CONTENT_COUNT`.
    * </pre>
    *
    * <code>uint64 rows = 2 [json_name = "rows"];</code>
@@ -32,7 +32,8 @@ public interface ScanProgressOrBuilder extends
 
   /**
    * <pre>
-   * The stored size of those keys in bytes. With `CONTENT_VERSIONS`, it includes their values.
+   * The stored size of the keys found so far, in bytes. If the scan uses `CONTENT_VERSIONS`, the size includes their
+   * values.
    * </pre>
    *
    * <code>uint64 bytes = 3 [json_name = "bytes"];</code>

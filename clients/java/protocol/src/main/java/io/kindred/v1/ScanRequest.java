@@ -97,9 +97,9 @@ private static final long serialVersionUID = 0L;
     CONTENT_COUNT(3),
     /**
      * <pre>
-     * Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
-     * particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
-     * bucket.
+     * Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
+     * are returned in no particular order. The scan skips from one group to the next instead of reading every key.
+     * `range` must specify only the bucket.
      * </pre>
      *
      * <code>CONTENT_GROUPS = 4;</code>
@@ -151,9 +151,9 @@ private static final long serialVersionUID = 0L;
     public static final int CONTENT_COUNT_VALUE = 3;
     /**
      * <pre>
-     * Returns one row, with an empty `Key.group_key`, for each key group that contains a value. The groups are in no
-     * particular order. The scan seeks to each group instead of reading all of its keys. `range` must specify only the
-     * bucket.
+     * Returns one row for each key group that contains a value. `Key.group_key` is empty in these rows, and the groups
+     * are returned in no particular order. The scan skips from one group to the next instead of reading every key.
+     * `range` must specify only the bucket.
      * </pre>
      *
      * <code>CONTENT_GROUPS = 4;</code>
@@ -315,7 +315,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
@@ -328,7 +328,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
@@ -341,7 +341,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
@@ -356,9 +356,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-   * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-   * which starts at the beginning.
+   * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+   * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+   * starts the scan from the beginning.
    * </pre>
    *
    * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -400,6 +400,37 @@ private static final long serialVersionUID = 0L;
     return reverse_;
   }
 
+  public static final int CONFLICTS_ONLY_FIELD_NUMBER = 8;
+  private boolean conflictsOnly_ = false;
+  /**
+   * <pre>
+   * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+   * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+   * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+   * </pre>
+   *
+   * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+   * @return Whether the conflictsOnly field is set.
+   */
+  @java.lang.Override
+  public boolean hasConflictsOnly() {
+    return ((bitField0_ & 0x00000004) != 0);
+  }
+  /**
+   * <pre>
+   * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+   * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+   * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+   * </pre>
+   *
+   * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+   * @return The conflictsOnly.
+   */
+  @java.lang.Override
+  public boolean getConflictsOnly() {
+    return conflictsOnly_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -432,6 +463,9 @@ private static final long serialVersionUID = 0L;
     if (reverse_ != false) {
       output.writeBool(7, reverse_);
     }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      output.writeBool(8, conflictsOnly_);
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -459,6 +493,10 @@ private static final long serialVersionUID = 0L;
     if (reverse_ != false) {
       size += com.google.protobuf.CodedOutputStream
         .computeBoolSize(7, reverse_);
+    }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeBoolSize(8, conflictsOnly_);
     }
     return size;
   }
@@ -501,6 +539,11 @@ private static final long serialVersionUID = 0L;
         != other.getLimit()) return false;
     if (getReverse()
         != other.getReverse()) return false;
+    if (hasConflictsOnly() != other.hasConflictsOnly()) return false;
+    if (hasConflictsOnly()) {
+      if (getConflictsOnly()
+          != other.getConflictsOnly()) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -530,6 +573,11 @@ private static final long serialVersionUID = 0L;
     hash = (37 * hash) + REVERSE_FIELD_NUMBER;
     hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
         getReverse());
+    if (hasConflictsOnly()) {
+      hash = (37 * hash) + CONFLICTS_ONLY_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
+          getConflictsOnly());
+    }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -686,6 +734,7 @@ private static final long serialVersionUID = 0L;
       resumeToken_ = com.google.protobuf.ByteString.EMPTY;
       limit_ = 0L;
       reverse_ = false;
+      conflictsOnly_ = false;
       return this;
     }
 
@@ -744,6 +793,10 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000020) != 0)) {
         result.reverse_ = reverse_;
       }
+      if (((from_bitField0_ & 0x00000040) != 0)) {
+        result.conflictsOnly_ = conflictsOnly_;
+        to_bitField0_ |= 0x00000004;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -776,6 +829,9 @@ private static final long serialVersionUID = 0L;
       }
       if (other.getReverse() != false) {
         setReverse(other.getReverse());
+      }
+      if (other.hasConflictsOnly()) {
+        setConflictsOnly(other.getConflictsOnly());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -835,6 +891,11 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000020;
               break;
             } // case 56
+            case 64: {
+              conflictsOnly_ = input.readBool();
+              bitField0_ |= 0x00000040;
+              break;
+            } // case 64
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1084,7 +1145,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1096,7 +1157,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1112,7 +1173,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1131,7 +1192,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1150,7 +1211,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1176,7 +1237,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1194,7 +1255,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1207,7 +1268,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1223,7 +1284,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+     * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
      * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
      * </pre>
      *
@@ -1246,9 +1307,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-     * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-     * which starts at the beginning.
+     * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+     * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+     * starts the scan from the beginning.
      * </pre>
      *
      * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -1260,9 +1321,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-     * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-     * which starts at the beginning.
+     * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+     * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+     * starts the scan from the beginning.
      * </pre>
      *
      * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -1278,9 +1339,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-     * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-     * which starts at the beginning.
+     * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+     * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+     * starts the scan from the beginning.
      * </pre>
      *
      * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -1380,6 +1441,70 @@ private static final long serialVersionUID = 0L;
     public Builder clearReverse() {
       bitField0_ = (bitField0_ & ~0x00000020);
       reverse_ = false;
+      onChanged();
+      return this;
+    }
+
+    private boolean conflictsOnly_ ;
+    /**
+     * <pre>
+     * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+     * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+     * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+     * </pre>
+     *
+     * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+     * @return Whether the conflictsOnly field is set.
+     */
+    @java.lang.Override
+    public boolean hasConflictsOnly() {
+      return ((bitField0_ & 0x00000040) != 0);
+    }
+    /**
+     * <pre>
+     * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+     * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+     * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+     * </pre>
+     *
+     * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+     * @return The conflictsOnly.
+     */
+    @java.lang.Override
+    public boolean getConflictsOnly() {
+      return conflictsOnly_;
+    }
+    /**
+     * <pre>
+     * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+     * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+     * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+     * </pre>
+     *
+     * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+     * @param value The conflictsOnly to set.
+     * @return This builder for chaining.
+     */
+    public Builder setConflictsOnly(boolean value) {
+
+      conflictsOnly_ = value;
+      bitField0_ |= 0x00000040;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+     * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+     * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+     * </pre>
+     *
+     * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearConflictsOnly() {
+      bitField0_ = (bitField0_ & ~0x00000040);
+      conflictsOnly_ = false;
       onChanged();
       return this;
     }

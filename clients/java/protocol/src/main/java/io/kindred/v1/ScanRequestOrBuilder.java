@@ -58,7 +58,7 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
@@ -68,7 +68,7 @@ public interface ScanRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
@@ -78,7 +78,7 @@ public interface ScanRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * The read options, which set how many replicas must respond for each key. `min_context`, `fallback` and
+   * The read options, which determine how many replicas must respond for each key. `min_context`, `fallback` and
    * `CONFLICT_MODE_FAIL` are not allowed. Default: the bucket's settings.
    * </pre>
    *
@@ -88,9 +88,9 @@ public interface ScanRequestOrBuilder extends
 
   /**
    * <pre>
-   * The `ScanResponse.resume_token` from which to continue, at most 2 KiB. It must come from a scan with the same
-   * range, content and direction. Any other token fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty,
-   * which starts at the beginning.
+   * The `ScanResponse.resume_token` to resume from, at most 2 KiB. The token must come from a scan with the same range,
+   * content and direction. Otherwise, the call fails with `INVALID_ARGUMENT` (`RESUME_INVALID`). Default: empty, which
+   * starts the scan from the beginning.
    * </pre>
    *
    * <code>bytes resume_token = 4 [json_name = "resumeToken"];</code>
@@ -118,4 +118,27 @@ public interface ScanRequestOrBuilder extends
    * @return The reverse.
    */
   boolean getReverse();
+
+  /**
+   * <pre>
+   * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+   * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+   * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+   * </pre>
+   *
+   * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+   * @return Whether the conflictsOnly field is set.
+   */
+  boolean hasConflictsOnly();
+  /**
+   * <pre>
+   * Whether to return only the keys that have siblings. The scan still reads every key in the range, so it can send
+   * responses that have a resume token but no rows. A row with versions lists all siblings, even if
+   * `options.on_conflict` is `PICK_LATEST`. `CONTENT_GROUPS` is not allowed. Default: false.
+   * </pre>
+   *
+   * <code>optional bool conflicts_only = 8 [json_name = "conflictsOnly"];</code>
+   * @return The conflictsOnly.
+   */
+  boolean getConflictsOnly();
 }

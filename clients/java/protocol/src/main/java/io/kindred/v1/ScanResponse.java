@@ -7,9 +7,9 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
- * earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
- * token.
+ * One page of a scan. The stream ends after a message that has `done` set, or after `ScanRequest.limit` rows. If the
+ * stream ends earlier, with or without an error, the rows that you received are still valid, and you can continue from
+ * the last resume token.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.ScanResponse}
@@ -62,7 +62,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.ScanRow> rows_;
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -73,7 +74,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -85,7 +87,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -96,7 +99,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -107,7 +111,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -122,8 +127,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A token that continues the scan after the last row of this message. It is always set and stays valid for the
-   * lifetime of the cluster.
+   * A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+   * of the cluster.
    * </pre>
    *
    * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -138,7 +143,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ScanProgress progress_;
   /**
    * <pre>
-   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+   * The progress of the whole scan, including the work that was done before it was resumed.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -150,7 +155,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+   * The progress of the whole scan, including the work that was done before it was resumed.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -162,7 +167,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+   * The progress of the whole scan, including the work that was done before it was resumed.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -396,9 +401,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * One page of a scan. The stream ends after a message with `done`, or after `ScanRequest.limit` rows. If it ends
-   * earlier, with or without an error, the rows that you received are valid and you can continue from the last resume
-   * token.
+   * One page of a scan. The stream ends after a message that has `done` set, or after `ScanRequest.limit` rows. If the
+   * stream ends earlier, with or without an error, the rows that you received are still valid, and you can continue from
+   * the last resume token.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.ScanResponse}
@@ -649,7 +654,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -663,7 +669,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -677,7 +684,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -691,7 +699,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -710,7 +719,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -728,7 +738,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -746,7 +757,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -765,7 +777,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -783,7 +796,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -801,7 +815,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -820,7 +835,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -837,7 +853,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -854,7 +871,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -865,7 +883,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -879,7 +898,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -894,7 +914,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -905,7 +926,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -917,7 +939,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+     * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+     * report.
      * </pre>
      *
      * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -944,8 +967,8 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A token that continues the scan after the last row of this message. It is always set and stays valid for the
-     * lifetime of the cluster.
+     * A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+     * of the cluster.
      * </pre>
      *
      * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -957,8 +980,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A token that continues the scan after the last row of this message. It is always set and stays valid for the
-     * lifetime of the cluster.
+     * A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+     * of the cluster.
      * </pre>
      *
      * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -974,8 +997,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A token that continues the scan after the last row of this message. It is always set and stays valid for the
-     * lifetime of the cluster.
+     * A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+     * of the cluster.
      * </pre>
      *
      * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -993,7 +1016,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ScanProgress, io.kindred.v1.ScanProgress.Builder, io.kindred.v1.ScanProgressOrBuilder> progressBuilder_;
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1004,7 +1027,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1019,7 +1042,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1037,7 +1060,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1055,7 +1078,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1080,7 +1103,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1097,7 +1120,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1109,7 +1132,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -1124,7 +1147,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+     * The progress of the whole scan, including the work that was done before it was resumed.
      * </pre>
      *
      * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>

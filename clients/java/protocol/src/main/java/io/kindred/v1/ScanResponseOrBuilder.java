@@ -12,7 +12,8 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -21,7 +22,8 @@ public interface ScanResponseOrBuilder extends
       getRowsList();
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -29,7 +31,8 @@ public interface ScanResponseOrBuilder extends
   io.kindred.v1.ScanRow getRows(int index);
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -37,7 +40,8 @@ public interface ScanResponseOrBuilder extends
   int getRowsCount();
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -46,7 +50,8 @@ public interface ScanResponseOrBuilder extends
       getRowsOrBuilderList();
   /**
    * <pre>
-   * The rows, at most 256 KiB in total unless a single row is larger. A message without rows only reports progress.
+   * The rows, which total at most 256 KiB unless a single row is larger. A message with no rows is just a progress
+   * report.
    * </pre>
    *
    * <code>repeated .kindred.v1.ScanRow rows = 1 [json_name = "rows"];</code>
@@ -56,8 +61,8 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * A token that continues the scan after the last row of this message. It is always set and stays valid for the
-   * lifetime of the cluster.
+   * A token for resuming the scan after the last row of this message. It is always set and stays valid for the lifetime
+   * of the cluster.
    * </pre>
    *
    * <code>bytes resume_token = 2 [json_name = "resumeToken"];</code>
@@ -67,7 +72,7 @@ public interface ScanResponseOrBuilder extends
 
   /**
    * <pre>
-   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+   * The progress of the whole scan, including the work that was done before it was resumed.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -76,7 +81,7 @@ public interface ScanResponseOrBuilder extends
   boolean hasProgress();
   /**
    * <pre>
-   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+   * The progress of the whole scan, including the work that was done before it was resumed.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>
@@ -85,7 +90,7 @@ public interface ScanResponseOrBuilder extends
   io.kindred.v1.ScanProgress getProgress();
   /**
    * <pre>
-   * The progress of the whole scan, including the parts before `ScanRequest.resume_token`.
+   * The progress of the whole scan, including the work that was done before it was resumed.
    * </pre>
    *
    * <code>.kindred.v1.ScanProgress progress = 3 [json_name = "progress"];</code>

@@ -7,8 +7,8 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
- * ends up in the set, except in a `once_set`.
+ * The members to add to and remove from a set. Each member must be 1 to 1,024 bytes long. A member that appears in both
+ * lists ends up in the set, unless the set is a `once_set`.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.SetChange}
@@ -325,8 +325,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The members to add to and remove from a set. Each member is 1 to 1,024 bytes. A member that appears in both lists
-   * ends up in the set, except in a `once_set`.
+   * The members to add to and remove from a set. Each member must be 1 to 1,024 bytes long. A member that appears in both
+   * lists ends up in the set, unless the set is a `once_set`.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.SetChange}

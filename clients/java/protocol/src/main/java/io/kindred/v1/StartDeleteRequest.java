@@ -95,8 +95,8 @@ private static final long serialVersionUID = 0L;
   private boolean wholeBucket_ = false;
   /**
    * <pre>
-   * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-   * start or end. An empty group counts as no group. Default: false.
+   * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+   * or end. An empty group is treated as no group. Default: false.
    * </pre>
    *
    * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -111,7 +111,7 @@ private static final long serialVersionUID = 0L;
   private boolean dryRun_ = false;
   /**
    * <pre>
-   * Whether to only count the keys without deleting them. Default: false.
+   * Whether to count the keys without deleting them. Default: false.
    * </pre>
    *
    * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -142,7 +142,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -155,7 +156,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -168,7 +170,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -766,8 +769,8 @@ private static final long serialVersionUID = 0L;
     private boolean wholeBucket_ ;
     /**
      * <pre>
-     * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-     * start or end. An empty group counts as no group. Default: false.
+     * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+     * or end. An empty group is treated as no group. Default: false.
      * </pre>
      *
      * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -779,8 +782,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-     * start or end. An empty group counts as no group. Default: false.
+     * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+     * or end. An empty group is treated as no group. Default: false.
      * </pre>
      *
      * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -796,8 +799,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-     * start or end. An empty group counts as no group. Default: false.
+     * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+     * or end. An empty group is treated as no group. Default: false.
      * </pre>
      *
      * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -813,7 +816,7 @@ private static final long serialVersionUID = 0L;
     private boolean dryRun_ ;
     /**
      * <pre>
-     * Whether to only count the keys without deleting them. Default: false.
+     * Whether to count the keys without deleting them. Default: false.
      * </pre>
      *
      * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -825,7 +828,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to only count the keys without deleting them. Default: false.
+     * Whether to count the keys without deleting them. Default: false.
      * </pre>
      *
      * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -841,7 +844,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to only count the keys without deleting them. Default: false.
+     * Whether to count the keys without deleting them. Default: false.
      * </pre>
      *
      * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -904,7 +907,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -916,7 +920,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -932,7 +937,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -951,7 +957,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -970,7 +977,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -996,7 +1004,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -1014,7 +1023,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -1027,7 +1037,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -1043,7 +1054,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+     * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+     * deletes keys regardless of when they were written.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>

@@ -39,8 +39,8 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Confirms that you want to delete the keys of a whole bucket. It must be true if the range has no group, prefix,
-   * start or end. An empty group counts as no group. Default: false.
+   * Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
+   * or end. An empty group is treated as no group. Default: false.
    * </pre>
    *
    * <code>bool whole_bucket = 2 [json_name = "wholeBucket"];</code>
@@ -50,7 +50,7 @@ public interface StartDeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to only count the keys without deleting them. Default: false.
+   * Whether to count the keys without deleting them. Default: false.
    * </pre>
    *
    * <code>bool dry_run = 3 [json_name = "dryRun"];</code>
@@ -71,7 +71,8 @@ public interface StartDeleteRequestOrBuilder extends
   /**
    * <pre>
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -81,7 +82,8 @@ public interface StartDeleteRequestOrBuilder extends
   /**
    * <pre>
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
@@ -91,7 +93,8 @@ public interface StartDeleteRequestOrBuilder extends
   /**
    * <pre>
    * Preserves keys that were written at or after this time. When you restart an unfinished deletion, pass the
-   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: no time limit.
+   * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
+   * deletes keys regardless of when they were written.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>

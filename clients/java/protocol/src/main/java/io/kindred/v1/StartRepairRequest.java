@@ -104,7 +104,7 @@ private static final long serialVersionUID = 0L;
   private boolean dryRun_ = false;
   /**
    * <pre>
-   * Whether to only count the differences without repairing them.
+   * Whether to count the differences without repairing them.
    * </pre>
    *
    * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -573,7 +573,7 @@ private static final long serialVersionUID = 0L;
     private boolean dryRun_ ;
     /**
      * <pre>
-     * Whether to only count the differences without repairing them.
+     * Whether to count the differences without repairing them.
      * </pre>
      *
      * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -585,7 +585,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to only count the differences without repairing them.
+     * Whether to count the differences without repairing them.
      * </pre>
      *
      * <code>bool dry_run = 2 [json_name = "dryRun"];</code>
@@ -601,7 +601,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to only count the differences without repairing them.
+     * Whether to count the differences without repairing them.
      * </pre>
      *
      * <code>bool dry_run = 2 [json_name = "dryRun"];</code>

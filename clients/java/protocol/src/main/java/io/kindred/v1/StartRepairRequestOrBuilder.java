@@ -32,7 +32,7 @@ public interface StartRepairRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to only count the differences without repairing them.
+   * Whether to count the differences without repairing them.
    * </pre>
    *
    * <code>bool dry_run = 2 [json_name = "dryRun"];</code>

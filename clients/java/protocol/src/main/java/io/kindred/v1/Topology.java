@@ -60,7 +60,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object clusterId_ = "";
   /**
    * <pre>
-   * The name of the cluster from its configuration.
+   * The configured name of the cluster.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -81,7 +81,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The name of the cluster from its configuration.
+   * The configured name of the cluster.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -122,9 +122,9 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object hash_ = "";
   /**
    * <pre>
-   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-   * one byte, and the group.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+   * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -145,9 +145,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-   * one byte, and the group.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+   * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -657,7 +657,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object clusterId_ = "";
     /**
      * <pre>
-     * The name of the cluster from its configuration.
+     * The configured name of the cluster.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -677,7 +677,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the cluster from its configuration.
+     * The configured name of the cluster.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -698,7 +698,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the cluster from its configuration.
+     * The configured name of the cluster.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -715,7 +715,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the cluster from its configuration.
+     * The configured name of the cluster.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -729,7 +729,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The name of the cluster from its configuration.
+     * The configured name of the cluster.
      * </pre>
      *
      * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -793,9 +793,9 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object hash_ = "";
     /**
      * <pre>
-     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-     * one byte, and the group.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+     * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+     * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -815,9 +815,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-     * one byte, and the group.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+     * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+     * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -838,9 +838,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-     * one byte, and the group.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+     * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+     * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -857,9 +857,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-     * one byte, and the group.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+     * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+     * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>
@@ -873,9 +873,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-     * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-     * one byte, and the group.
+     * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+     * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+     * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
      * </pre>
      *
      * <code>string hash = 3 [json_name = "hash"];</code>

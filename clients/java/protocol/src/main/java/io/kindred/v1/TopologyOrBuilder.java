@@ -12,7 +12,7 @@ public interface TopologyOrBuilder extends
 
   /**
    * <pre>
-   * The name of the cluster from its configuration.
+   * The configured name of the cluster.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -21,7 +21,7 @@ public interface TopologyOrBuilder extends
   java.lang.String getClusterId();
   /**
    * <pre>
-   * The name of the cluster from its configuration.
+   * The configured name of the cluster.
    * </pre>
    *
    * <code>string cluster_id = 1 [json_name = "clusterId"];</code>
@@ -42,9 +42,9 @@ public interface TopologyOrBuilder extends
 
   /**
    * <pre>
-   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-   * one byte, and the group.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+   * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>
@@ -53,9 +53,9 @@ public interface TopologyOrBuilder extends
   java.lang.String getHash();
   /**
    * <pre>
-   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0 over the bucket name, a zero
-   * byte and the key. For a key in a key group, the input is the bucket name, the byte 1, the length of the group as
-   * one byte, and the group.
+   * The hash function that maps a key to its ring token. `xxh64` means XXH64 with seed 0. The input is the
+   * concatenation of the bucket name, a zero byte and the key. For a key in a key group, the input consists of the
+   * bucket name, the byte 0x01, the group's length (one byte) and the group itself.
    * </pre>
    *
    * <code>string hash = 3 [json_name = "hash"];</code>

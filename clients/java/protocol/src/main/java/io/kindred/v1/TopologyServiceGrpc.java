@@ -217,8 +217,9 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+     * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+     * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+     * ends with `UNAVAILABLE`.
      * </pre>
      */
     default void watchTopology(io.kindred.v1.WatchTopologyRequest request,
@@ -238,8 +239,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-     * table once, and again whenever a read or write report has a different `topology_epoch`.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+     * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
      * </pre>
      */
     default void getPlacement(io.kindred.v1.GetPlacementRequest request,
@@ -294,8 +295,9 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+     * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+     * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+     * ends with `UNAVAILABLE`.
      * </pre>
      */
     public void watchTopology(io.kindred.v1.WatchTopologyRequest request,
@@ -317,8 +319,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-     * table once, and again whenever a read or write report has a different `topology_epoch`.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+     * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
      * </pre>
      */
     public void getPlacement(io.kindred.v1.GetPlacementRequest request,
@@ -359,8 +361,9 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+     * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+     * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+     * ends with `UNAVAILABLE`.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -382,8 +385,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-     * table once, and again whenever a read or write report has a different `topology_epoch`.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+     * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
      * </pre>
      */
     public io.kindred.v1.GetPlacementResponse getPlacement(io.kindred.v1.GetPlacementRequest request) throws io.grpc.StatusException {
@@ -423,8 +426,9 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Streams the list of all nodes: immediately, and again whenever the responding node sees a node change. The stream
-     * continues until the client cancels it, or ends with `UNAVAILABLE` when the node shuts down.
+     * Streams the list of all nodes. The responding node sends the list immediately, and again whenever it detects a
+     * change to any node. The stream continues until the client cancels it. If the responding node shuts down, the stream
+     * ends with `UNAVAILABLE`.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.WatchTopologyResponse> watchTopology(
@@ -445,8 +449,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-     * table once, and again whenever a read or write report has a different `topology_epoch`.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+     * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
      * </pre>
      */
     public io.kindred.v1.GetPlacementResponse getPlacement(io.kindred.v1.GetPlacementRequest request) {
@@ -498,8 +502,8 @@ public final class TopologyServiceGrpc {
 
     /**
      * <pre>
-     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Fetch the
-     * table once, and again whenever a read or write report has a different `topology_epoch`.
+     * Returns the placement table of a bucket, so that a client can send each request directly to a replica. Cache the
+     * table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
      * </pre>
      */
     public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.GetPlacementResponse> getPlacement(

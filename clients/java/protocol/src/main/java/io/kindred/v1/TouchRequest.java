@@ -139,8 +139,8 @@ private static final long serialVersionUID = 0L;
   public static final int TTL_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-   * zero and at most 100 years.
+   * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -152,8 +152,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-   * zero and at most 100 years.
+   * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -168,8 +168,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-   * zero and at most 100 years.
+   * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -231,7 +231,7 @@ private static final long serialVersionUID = 0L;
   public static final int NEVER_FIELD_NUMBER = 4;
   /**
    * <pre>
-   * Removes the expiration time. Must be true if set.
+   * Removes the expiration time. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -243,7 +243,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Removes the expiration time. Must be true if set.
+   * Removes the expiration time. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -261,9 +261,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-   * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-   * (`CONFLICT`). Default: empty, which touches the stored version.
+   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+   * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+   * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
    * </pre>
    *
    * <code>bytes context = 5 [json_name = "context"];</code>
@@ -983,8 +983,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> ttlBuilder_;
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -996,8 +996,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1019,8 +1019,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1038,8 +1038,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1057,8 +1057,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1085,8 +1085,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1109,8 +1109,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1120,8 +1120,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1139,8 +1139,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-     * zero and at most 100 years.
+     * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+     * than zero and at most 100 years.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -1351,7 +1351,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * Removes the expiration time. Must be true if set.
+     * Removes the expiration time. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1362,7 +1362,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Removes the expiration time. Must be true if set.
+     * Removes the expiration time. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1376,7 +1376,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Removes the expiration time. Must be true if set.
+     * Removes the expiration time. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1392,7 +1392,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Removes the expiration time. Must be true if set.
+     * Removes the expiration time. If you set this field, it must be true.
      * </pre>
      *
      * <code>bool never = 4 [json_name = "never"];</code>
@@ -1410,9 +1410,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-     * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-     * (`CONFLICT`). Default: empty, which touches the stored version.
+     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+     * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+     * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
      * </pre>
      *
      * <code>bytes context = 5 [json_name = "context"];</code>
@@ -1424,9 +1424,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-     * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-     * (`CONFLICT`). Default: empty, which touches the stored version.
+     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+     * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+     * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
      * </pre>
      *
      * <code>bytes context = 5 [json_name = "context"];</code>
@@ -1442,9 +1442,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-     * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-     * (`CONFLICT`). Default: empty, which touches the stored version.
+     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+     * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+     * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
      * </pre>
      *
      * <code>bytes context = 5 [json_name = "context"];</code>

@@ -39,8 +39,8 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-   * zero and at most 100 years.
+   * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -49,8 +49,8 @@ public interface TouchRequestOrBuilder extends
   boolean hasTtl();
   /**
    * <pre>
-   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-   * zero and at most 100 years.
+   * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -59,8 +59,8 @@ public interface TouchRequestOrBuilder extends
   com.google.protobuf.Duration getTtl();
   /**
    * <pre>
-   * The time from the touch until the key expires, measured by the coordinating node's clock. It must be greater than
-   * zero and at most 100 years.
+   * How long after the touch the key expires, as measured by the coordinating node's clock. The TTL must be greater
+   * than zero and at most 100 years.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 2 [json_name = "ttl"];</code>
@@ -99,7 +99,7 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Removes the expiration time. Must be true if set.
+   * Removes the expiration time. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -108,7 +108,7 @@ public interface TouchRequestOrBuilder extends
   boolean hasNever();
   /**
    * <pre>
-   * Removes the expiration time. Must be true if set.
+   * Removes the expiration time. If you set this field, it must be true.
    * </pre>
    *
    * <code>bool never = 4 [json_name = "never"];</code>
@@ -118,9 +118,9 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that it covers.
-   * If the key has siblings, or a version that the context doesn't cover, the call fails with `FAILED_PRECONDITION`
-   * (`CONFLICT`). Default: empty, which touches the stored version.
+   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+   * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
+   * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
    * </pre>
    *
    * <code>bytes context = 5 [json_name = "context"];</code>

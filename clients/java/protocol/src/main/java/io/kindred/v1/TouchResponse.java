@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private boolean applied_ = false;
   /**
    * <pre>
-   * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+   * Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
    * written.
    * </pre>
    *
@@ -89,7 +89,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+   * The replication status of the write at the time of the response. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -101,7 +101,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+   * The replication status of the write at the time of the response. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -113,7 +113,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+   * The replication status of the write at the time of the response. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -494,7 +494,7 @@ private static final long serialVersionUID = 0L;
     private boolean applied_ ;
     /**
      * <pre>
-     * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+     * Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
      * written.
      * </pre>
      *
@@ -507,7 +507,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+     * Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
      * written.
      * </pre>
      *
@@ -524,7 +524,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+     * Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
      * written.
      * </pre>
      *
@@ -587,7 +587,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -598,7 +598,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -613,7 +613,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -631,7 +631,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -649,7 +649,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -674,7 +674,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -691,7 +691,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -703,7 +703,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -718,7 +718,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+     * The replication status of the write at the time of the response. It is unset if the touch was not applied.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>

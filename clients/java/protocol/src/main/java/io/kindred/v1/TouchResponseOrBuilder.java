@@ -12,7 +12,7 @@ public interface TouchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Whether the expiration time was changed. If it is false, the key was absent, deleted or expired, and nothing was
+   * Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
    * written.
    * </pre>
    *
@@ -33,7 +33,7 @@ public interface TouchResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+   * The replication status of the write at the time of the response. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -42,7 +42,7 @@ public interface TouchResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+   * The replication status of the write at the time of the response. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -51,7 +51,7 @@ public interface TouchResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the write had been replicated when the server responded. It is unset if the touch was not applied.
+   * The replication status of the write at the time of the response. It is unset if the touch was not applied.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>

@@ -98,8 +98,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Change> changes_;
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -110,8 +110,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -123,8 +123,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -135,8 +135,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -147,8 +147,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -163,9 +163,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-   * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-   * which covers everything that a quorum of replicas holds.
+   * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+   * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+   * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -180,8 +180,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Duration ttl_;
   /**
    * <pre>
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -193,8 +194,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -206,8 +208,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -221,10 +224,13 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteOptions options_;
   /**
    * <pre>
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -236,10 +242,13 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -251,10 +260,13 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -931,8 +943,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -946,8 +958,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -961,8 +973,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -976,8 +988,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -996,8 +1008,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1015,8 +1027,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1034,8 +1046,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1054,8 +1066,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1073,8 +1085,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1092,8 +1104,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1112,8 +1124,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1130,8 +1142,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1148,8 +1160,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1160,8 +1172,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1175,8 +1187,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1191,8 +1203,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1203,8 +1215,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1216,8 +1228,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-     * together.
+     * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+     * replicated together.
      * </pre>
      *
      * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -1244,9 +1256,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-     * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-     * which covers everything that a quorum of replicas holds.
+     * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+     * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+     * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1258,9 +1270,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-     * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-     * which covers everything that a quorum of replicas holds.
+     * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+     * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+     * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1276,9 +1288,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-     * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-     * which covers everything that a quorum of replicas holds.
+     * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+     * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+     * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1296,8 +1308,9 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Duration, com.google.protobuf.Duration.Builder, com.google.protobuf.DurationOrBuilder> ttlBuilder_;
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1308,8 +1321,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1324,8 +1338,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1343,8 +1358,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1362,8 +1378,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1388,8 +1405,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1406,8 +1424,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1419,8 +1438,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1435,8 +1455,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-     * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+     * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+     * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+     * default TTL.
      * </pre>
      *
      * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -1460,10 +1481,13 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteOptions, io.kindred.v1.WriteOptions.Builder, io.kindred.v1.WriteOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1474,10 +1498,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1492,10 +1519,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1513,10 +1543,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1534,10 +1567,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1562,10 +1598,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1582,10 +1621,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1597,10 +1639,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -1615,10 +1660,13 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-     * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-     * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-     * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+     * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+     * set `retry` on every attempt after the first.
+     *
+     * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+     * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+     * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+     * memory for ten minutes.
      * </pre>
      *
      * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>

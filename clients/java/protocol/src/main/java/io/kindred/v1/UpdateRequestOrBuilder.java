@@ -39,8 +39,8 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -49,8 +49,8 @@ public interface UpdateRequestOrBuilder extends
       getChangesList();
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -58,8 +58,8 @@ public interface UpdateRequestOrBuilder extends
   io.kindred.v1.Change getChanges(int index);
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -67,8 +67,8 @@ public interface UpdateRequestOrBuilder extends
   int getChangesCount();
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -77,8 +77,8 @@ public interface UpdateRequestOrBuilder extends
       getChangesOrBuilderList();
   /**
    * <pre>
-   * The changes to apply in order, from 1 to 100. One replica applies them atomically, and they are replicated
-   * together.
+   * A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
+   * replicated together.
    * </pre>
    *
    * <code>repeated .kindred.v1.Change changes = 2 [json_name = "changes"];</code>
@@ -88,9 +88,9 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. Removing something or disabling a flag affects only
-   * the updates that the context covers. A counter that has changed since that response is not removed. Default: empty,
-   * which covers everything that a quorum of replicas holds.
+   * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+   * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
+   * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -100,8 +100,9 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -110,8 +111,9 @@ public interface UpdateRequestOrBuilder extends
   boolean hasTtl();
   /**
    * <pre>
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -120,8 +122,9 @@ public interface UpdateRequestOrBuilder extends
   com.google.protobuf.Duration getTtl();
   /**
    * <pre>
-   * The TTL of the value if this update creates it. It must be greater than zero and at most 100 years. Use `Touch` to
-   * change it later. Default: `Bucket.default_ttl`, or no expiration if the bucket has no default TTL.
+   * The TTL to use if this update creates the value. The TTL must be greater than zero and at most 100 years. To change
+   * the expiration time later, use `Touch`. Default: `Bucket.default_ttl`, or no expiration if the bucket has no
+   * default TTL.
    * </pre>
    *
    * <code>.google.protobuf.Duration ttl = 4 [json_name = "ttl"];</code>
@@ -130,10 +133,13 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -142,10 +148,13 @@ public interface UpdateRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>
@@ -154,10 +163,13 @@ public interface UpdateRequestOrBuilder extends
   io.kindred.v1.WriteOptions getOptions();
   /**
    * <pre>
-   * The write options. To have a retried update applied only once, set `request_id` on every attempt and `retry` on
-   * every attempt after the first. The update can still be applied twice if only one replica received the first attempt
-   * and that replica is unreachable, has forgotten the attempt or is still storing it. A replica stores the IDs of a
-   * key's last 32 updates with the value, and keeps more in memory for ten minutes.
+   * The write options. To make sure that a retried update is applied only once, set `request_id` on every attempt and
+   * set `retry` on every attempt after the first.
+   *
+   * The update can still be applied twice if only one replica received the first attempt. This happens if the retry
+   * arrives when that replica is unreachable, is still writing the first attempt, or no longer remembers the request
+   * ID. A replica stores the request IDs of a key's last 32 updates alongside the value, and keeps additional IDs in
+   * memory for ten minutes.
    * </pre>
    *
    * <code>.kindred.v1.WriteOptions options = 5 [json_name = "options"];</code>

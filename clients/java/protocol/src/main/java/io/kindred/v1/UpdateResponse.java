@@ -97,8 +97,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-   * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+   * removals affect only that state. To read your own update at any consistency level, pass it as
+   * `ReadOptions.min_context`.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -113,7 +114,7 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.WriteReport report_;
   /**
    * <pre>
-   * How far the update had been replicated when the server responded.
+   * The replication status of the update at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -125,7 +126,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the update had been replicated when the server responded.
+   * The replication status of the update at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -137,7 +138,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far the update had been replicated when the server responded.
+   * The replication status of the update at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -819,8 +820,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-     * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+     * removals affect only that state. To read your own update at any consistency level, pass it as
+     * `ReadOptions.min_context`.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -832,8 +834,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-     * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+     * removals affect only that state. To read your own update at any consistency level, pass it as
+     * `ReadOptions.min_context`.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -849,8 +852,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-     * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+     * removals affect only that state. To read your own update at any consistency level, pass it as
+     * `ReadOptions.min_context`.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -868,7 +872,7 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.WriteReport, io.kindred.v1.WriteReport.Builder, io.kindred.v1.WriteReportOrBuilder> reportBuilder_;
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -879,7 +883,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -894,7 +898,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -912,7 +916,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -930,7 +934,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -955,7 +959,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -972,7 +976,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -984,7 +988,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -999,7 +1003,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How far the update had been replicated when the server responded.
+     * The replication status of the update at the time of the response.
      * </pre>
      *
      * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>

@@ -39,8 +39,9 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update to limit
-   * removals to that state, or as `ReadOptions.min_context` to read this update at any consistency level.
+   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+   * removals affect only that state. To read your own update at any consistency level, pass it as
+   * `ReadOptions.min_context`.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -50,7 +51,7 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * How far the update had been replicated when the server responded.
+   * The replication status of the update at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -59,7 +60,7 @@ public interface UpdateResponseOrBuilder extends
   boolean hasReport();
   /**
    * <pre>
-   * How far the update had been replicated when the server responded.
+   * The replication status of the update at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>
@@ -68,7 +69,7 @@ public interface UpdateResponseOrBuilder extends
   io.kindred.v1.WriteReport getReport();
   /**
    * <pre>
-   * How far the update had been replicated when the server responded.
+   * The replication status of the update at the time of the response.
    * </pre>
    *
    * <code>.kindred.v1.WriteReport report = 3 [json_name = "report"];</code>

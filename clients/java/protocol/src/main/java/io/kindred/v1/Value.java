@@ -70,8 +70,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString data_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
-   * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+   * The content: arbitrary bytes, which may be empty. The maximum size is `Bucket.max_value_bytes`, which is 1 MiB
+   * unless the bucket sets a lower limit. A write with a larger value fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>bytes data = 1 [json_name = "data"];</code>
@@ -88,7 +88,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+   * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -110,7 +110,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+   * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -159,8 +159,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -181,8 +181,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -193,8 +193,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -212,8 +212,8 @@ java.lang.String defaultValue) {
   }
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -617,8 +617,8 @@ java.lang.String defaultValue) {
     private com.google.protobuf.ByteString data_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
-     * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+     * The content: arbitrary bytes, which may be empty. The maximum size is `Bucket.max_value_bytes`, which is 1 MiB
+     * unless the bucket sets a lower limit. A write with a larger value fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>bytes data = 1 [json_name = "data"];</code>
@@ -630,8 +630,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
-     * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+     * The content: arbitrary bytes, which may be empty. The maximum size is `Bucket.max_value_bytes`, which is 1 MiB
+     * unless the bucket sets a lower limit. A write with a larger value fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>bytes data = 1 [json_name = "data"];</code>
@@ -647,8 +647,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
-     * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+     * The content: arbitrary bytes, which may be empty. The maximum size is `Bucket.max_value_bytes`, which is 1 MiB
+     * unless the bucket sets a lower limit. A write with a larger value fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
      * </pre>
      *
      * <code>bytes data = 1 [json_name = "data"];</code>
@@ -665,7 +665,7 @@ java.lang.String defaultValue) {
     /**
      * <pre>
      * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+     * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -686,7 +686,7 @@ java.lang.String defaultValue) {
     /**
      * <pre>
      * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+     * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -708,7 +708,7 @@ java.lang.String defaultValue) {
     /**
      * <pre>
      * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+     * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -726,7 +726,7 @@ java.lang.String defaultValue) {
     /**
      * <pre>
      * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+     * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -741,7 +741,7 @@ java.lang.String defaultValue) {
     /**
      * <pre>
      * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-     * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+     * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
      * </pre>
      *
      * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -786,8 +786,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -808,8 +808,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -820,8 +820,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -839,8 +839,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -864,8 +864,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -888,8 +888,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -906,8 +906,8 @@ java.lang.String defaultValue) {
     }
     /**
      * <pre>
-     * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-     * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+     * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+     * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
      * </pre>
      *
      * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>

@@ -12,8 +12,8 @@ public interface ValueOrBuilder extends
 
   /**
    * <pre>
-   * The content: arbitrary bytes, which may be empty. The limit is `Bucket.max_value_bytes`, which is 1 MiB unless the
-   * bucket sets less. Larger content fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+   * The content: arbitrary bytes, which may be empty. The maximum size is `Bucket.max_value_bytes`, which is 1 MiB
+   * unless the bucket sets a lower limit. A write with a larger value fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
    * </pre>
    *
    * <code>bytes data = 1 [json_name = "data"];</code>
@@ -24,7 +24,7 @@ public interface ValueOrBuilder extends
   /**
    * <pre>
    * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+   * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -34,7 +34,7 @@ public interface ValueOrBuilder extends
   /**
    * <pre>
    * The media type of the content, such as `application/json`. Kindred stores and returns it without interpreting it.
-   * It is at most 255 bytes of UTF-8 and counts toward the limit of `metadata`. Default: empty.
+   * It can be up to 255 bytes of UTF-8, and it counts toward the size limit for `metadata`. Default: empty.
    * </pre>
    *
    * <code>string content_type = 2 [json_name = "contentType"];</code>
@@ -45,8 +45,8 @@ public interface ValueOrBuilder extends
 
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -54,8 +54,8 @@ public interface ValueOrBuilder extends
   int getMetadataCount();
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -70,8 +70,8 @@ public interface ValueOrBuilder extends
   getMetadata();
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -80,8 +80,8 @@ public interface ValueOrBuilder extends
   getMetadataMap();
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>
@@ -93,8 +93,8 @@ java.lang.String getMetadataOrDefault(
 java.lang.String defaultValue);
   /**
    * <pre>
-   * Application-defined metadata, which Kindred stores and returns without interpreting it. The names, the values and
-   * `content_type` together are limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
+   * Application-defined metadata, which Kindred stores and returns without interpreting it. The combined size of the
+   * names, the values and `content_type` is limited to 4 KiB (4,096 bytes of UTF-8). Default: none.
    * </pre>
    *
    * <code>map&lt;string, string&gt; metadata = 3 [json_name = "metadata"];</code>

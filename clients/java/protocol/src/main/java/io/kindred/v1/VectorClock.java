@@ -7,10 +7,11 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * A summary of the writes that have been seen, as a set of dots without gaps.
+ * A summary of the writes that have been seen, represented as a set of dots without gaps.
  *
- * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
- * version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
+ * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. Version X replaces version
+ * Y if the clock of X covers the dot of Y. Two versions are concurrent if neither version's clock covers the other's
+ * dot.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.VectorClock}
@@ -61,8 +62,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.Dot> entries_;
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -73,8 +74,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -86,8 +87,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -98,8 +99,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -110,8 +111,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -292,10 +293,11 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A summary of the writes that have been seen, as a set of dots without gaps.
+   * A summary of the writes that have been seen, represented as a set of dots without gaps.
    *
-   * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. A version replaces another
-   * version if its clock covers the other's dot. Two versions are concurrent if neither clock covers the other's dot.
+   * Clock A descends from clock B if and only if every entry of B is covered by an entry of A. Version X replaces version
+   * Y if the clock of X covers the dot of Y. Two versions are concurrent if neither version's clock covers the other's
+   * dot.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.VectorClock}
@@ -492,8 +494,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -507,8 +509,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -522,8 +524,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -537,8 +539,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -557,8 +559,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -576,8 +578,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -595,8 +597,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -615,8 +617,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -634,8 +636,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -653,8 +655,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -673,8 +675,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -691,8 +693,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -709,8 +711,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -721,8 +723,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -736,8 +738,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -752,8 +754,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -764,8 +766,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -777,8 +779,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-     * counters 1 to n.
+     * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+     * entry with counter n covers counters 1 through n.
      * </pre>
      *
      * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>

@@ -12,8 +12,8 @@ public interface VectorClockOrBuilder extends
 
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -22,8 +22,8 @@ public interface VectorClockOrBuilder extends
       getEntriesList();
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -31,8 +31,8 @@ public interface VectorClockOrBuilder extends
   io.kindred.v1.Dot getEntries(int index);
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -40,8 +40,8 @@ public interface VectorClockOrBuilder extends
   int getEntriesCount();
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>
@@ -50,8 +50,8 @@ public interface VectorClockOrBuilder extends
       getEntriesOrBuilderList();
   /**
    * <pre>
-   * The entries, sorted by replica and epoch, with at most one for each pair. An entry with counter n covers the
-   * counters 1 to n.
+   * The entries, sorted by replica and epoch. There is at most one entry for each combination of replica and epoch. An
+   * entry with counter n covers counters 1 through n.
    * </pre>
    *
    * <code>repeated .kindred.v1.Dot entries = 1 [json_name = "entries"];</code>

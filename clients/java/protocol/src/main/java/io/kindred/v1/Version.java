@@ -189,8 +189,8 @@ private static final long serialVersionUID = 0L;
   public static final int MERGED_FIELD_NUMBER = 7;
   /**
    * <pre>
-   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-   * that version has no `dot` or `clock`.
+   * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+   * version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -202,8 +202,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-   * that version has no `dot` or `clock`.
+   * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+   * version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -218,8 +218,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-   * that version has no `dot` or `clock`.
+   * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+   * version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -274,8 +274,9 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.VectorClock clock_;
   /**
    * <pre>
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -287,8 +288,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -300,8 +302,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -316,8 +319,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -330,8 +333,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -344,8 +347,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -359,8 +362,8 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp expireTime_;
   /**
    * <pre>
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -372,8 +375,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -385,8 +388,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -1332,8 +1335,8 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.MergedValue, io.kindred.v1.MergedValue.Builder, io.kindred.v1.MergedValueOrBuilder> mergedBuilder_;
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1345,8 +1348,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1368,8 +1371,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1387,8 +1390,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1406,8 +1409,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1434,8 +1437,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1458,8 +1461,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1469,8 +1472,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1488,8 +1491,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-     * that version has no `dot` or `clock`.
+     * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+     * version has no `dot` or `clock`.
      * </pre>
      *
      * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -1673,8 +1676,9 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.VectorClock, io.kindred.v1.VectorClock.Builder, io.kindred.v1.VectorClockOrBuilder> clockBuilder_;
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1685,8 +1689,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1701,8 +1706,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1720,8 +1726,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1739,8 +1746,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1765,8 +1773,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1783,8 +1792,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1796,8 +1806,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1812,8 +1823,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-     * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+     * The writes that the writer had seen when it created this version, not including the version itself. Version X
+     * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+     * all replicas long ago.
      * </pre>
      *
      * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -1838,8 +1850,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1851,8 +1863,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1868,8 +1880,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1888,8 +1900,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1908,8 +1920,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1935,8 +1947,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1954,8 +1966,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1968,8 +1980,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -1985,8 +1997,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-     * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-     * order of two versions.
+     * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+     * timestamp never overrides the causal order of two versions.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -2010,8 +2022,8 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> expireTimeBuilder_;
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2022,8 +2034,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2038,8 +2050,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2057,8 +2069,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2076,8 +2088,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2102,8 +2114,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2120,8 +2132,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2133,8 +2145,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -2149,8 +2161,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-     * expires.
+     * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+     * never expires.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>

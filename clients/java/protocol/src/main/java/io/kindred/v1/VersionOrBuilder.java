@@ -69,8 +69,8 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-   * that version has no `dot` or `clock`.
+   * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+   * version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -79,8 +79,8 @@ public interface VersionOrBuilder extends
   boolean hasMerged();
   /**
    * <pre>
-   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-   * that version has no `dot` or `clock`.
+   * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+   * version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -89,8 +89,8 @@ public interface VersionOrBuilder extends
   io.kindred.v1.MergedValue getMerged();
   /**
    * <pre>
-   * A CRDT that was written with `Update`. Its updates merge automatically, so a key has only one such version, and
-   * that version has no `dot` or `clock`.
+   * A CRDT that was written with `Update`. Updates merge automatically, so a key has at most one CRDT version. That
+   * version has no `dot` or `clock`.
    * </pre>
    *
    * <code>.kindred.v1.MergedValue merged = 7 [json_name = "merged"];</code>
@@ -126,8 +126,9 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -136,8 +137,9 @@ public interface VersionOrBuilder extends
   boolean hasClock();
   /**
    * <pre>
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -146,8 +148,9 @@ public interface VersionOrBuilder extends
   io.kindred.v1.VectorClock getClock();
   /**
    * <pre>
-   * The writes that the writer had seen, which is its context without this write. Version X precedes version Y if and
-   * only if the clock of Y covers the dot of X. The clock may omit old writes that all replicas have long had.
+   * The writes that the writer had seen when it created this version, not including the version itself. Version X
+   * precedes version Y if and only if the clock of Y covers the dot of X. The clock may omit old writes that reached
+   * all replicas long ago.
    * </pre>
    *
    * <code>.kindred.v1.VectorClock clock = 4 [json_name = "clock"];</code>
@@ -157,8 +160,8 @@ public interface VersionOrBuilder extends
   /**
    * <pre>
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -168,8 +171,8 @@ public interface VersionOrBuilder extends
   /**
    * <pre>
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -179,8 +182,8 @@ public interface VersionOrBuilder extends
   /**
    * <pre>
    * When the coordinating replica created the version, according to its hybrid logical clock, with microsecond
-   * precision. The timestamp is informational and resolves last-write-wins conflicts. It never overrides the causal
-   * order of two versions.
+   * precision. Kindred uses the timestamp to resolve last-write-wins conflicts, but it is otherwise informational. The
+   * timestamp never overrides the causal order of two versions.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp written_at = 5 [json_name = "writtenAt"];</code>
@@ -189,8 +192,8 @@ public interface VersionOrBuilder extends
 
   /**
    * <pre>
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -199,8 +202,8 @@ public interface VersionOrBuilder extends
   boolean hasExpireTime();
   /**
    * <pre>
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>
@@ -209,8 +212,8 @@ public interface VersionOrBuilder extends
   com.google.protobuf.Timestamp getExpireTime();
   /**
    * <pre>
-   * The absolute time at which the version expires, fixed by the coordinating replica. It is unset if the version never
-   * expires.
+   * The absolute time at which the version expires, as set by the coordinating replica. It is unset if the version
+   * never expires.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp expire_time = 6 [json_name = "expireTime"];</code>

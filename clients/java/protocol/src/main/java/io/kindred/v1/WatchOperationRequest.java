@@ -58,7 +58,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object id_ = "";
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -79,7 +79,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+   * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
    * </pre>
    *
    * <code>string id = 1 [json_name = "id"];</code>
@@ -403,7 +403,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object id_ = "";
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -423,7 +423,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -444,7 +444,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -461,7 +461,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>
@@ -475,7 +475,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The ID of the operation. An unknown ID fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
+     * The ID of the operation. If the ID is unknown, the call fails with `NOT_FOUND` (`OPERATION_UNKNOWN`).
      * </pre>
      *
      * <code>string id = 1 [json_name = "id"];</code>

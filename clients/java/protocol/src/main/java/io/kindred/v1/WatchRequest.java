@@ -142,7 +142,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+   * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -155,7 +155,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+   * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -171,7 +171,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+   * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -188,9 +188,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-   * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-   * time.
+   * The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+   * from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+   * the watch at the current time.
    * </pre>
    *
    * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -205,8 +205,8 @@ private static final long serialVersionUID = 0L;
   private boolean includeCurrent_ = false;
   /**
    * <pre>
-   * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-   * initial state is sent only if the watch can't continue from the token. Default: false.
+   * Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+   * the initial state is sent only if the watch can't resume from that token. Default: false.
    * </pre>
    *
    * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -221,7 +221,7 @@ private static final long serialVersionUID = 0L;
   private boolean omitData_ = false;
   /**
    * <pre>
-   * Whether to leave out `Value.data`. Default: false.
+   * Whether to omit `Value.data`. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -863,7 +863,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -876,7 +876,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -899,7 +899,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -918,7 +918,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -937,7 +937,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -965,7 +965,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -989,7 +989,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -1000,7 +1000,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -1019,7 +1019,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-     * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+     * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
      * </pre>
      *
      * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -1046,9 +1046,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-     * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-     * time.
+     * The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+     * from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+     * the watch at the current time.
      * </pre>
      *
      * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -1060,9 +1060,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-     * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-     * time.
+     * The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+     * from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+     * the watch at the current time.
      * </pre>
      *
      * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -1078,9 +1078,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-     * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-     * time.
+     * The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+     * from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+     * the watch at the current time.
      * </pre>
      *
      * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -1096,8 +1096,8 @@ private static final long serialVersionUID = 0L;
     private boolean includeCurrent_ ;
     /**
      * <pre>
-     * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-     * initial state is sent only if the watch can't continue from the token. Default: false.
+     * Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+     * the initial state is sent only if the watch can't resume from that token. Default: false.
      * </pre>
      *
      * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -1109,8 +1109,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-     * initial state is sent only if the watch can't continue from the token. Default: false.
+     * Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+     * the initial state is sent only if the watch can't resume from that token. Default: false.
      * </pre>
      *
      * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -1126,8 +1126,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-     * initial state is sent only if the watch can't continue from the token. Default: false.
+     * Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+     * the initial state is sent only if the watch can't resume from that token. Default: false.
      * </pre>
      *
      * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -1143,7 +1143,7 @@ private static final long serialVersionUID = 0L;
     private boolean omitData_ ;
     /**
      * <pre>
-     * Whether to leave out `Value.data`. Default: false.
+     * Whether to omit `Value.data`. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1155,7 +1155,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to leave out `Value.data`. Default: false.
+     * Whether to omit `Value.data`. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>
@@ -1171,7 +1171,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to leave out `Value.data`. Default: false.
+     * Whether to omit `Value.data`. Default: false.
      * </pre>
      *
      * <code>bool omit_data = 5 [json_name = "omitData"];</code>

@@ -40,7 +40,7 @@ public interface WatchRequestOrBuilder extends
   /**
    * <pre>
    * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+   * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -50,7 +50,7 @@ public interface WatchRequestOrBuilder extends
   /**
    * <pre>
    * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+   * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -60,7 +60,7 @@ public interface WatchRequestOrBuilder extends
   /**
    * <pre>
    * Watches all keys in a range, including keys that are created later. A node serves up to 100 range watches at a
-   * time. Additional ones fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
+   * time. Additional range watches fail with `RESOURCE_EXHAUSTED` (`NODE_OVERLOADED`).
    * </pre>
    *
    * <code>.kindred.v1.KeyRange range = 2 [json_name = "range"];</code>
@@ -69,9 +69,9 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * The `WatchResponse.resume_token` from which to continue, at most 16 KiB. It must come from a watch of the same
-   * target, on any node. Any other token fails with `INVALID_ARGUMENT`. Default: empty, which starts at the current
-   * time.
+   * The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
+   * from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
+   * the watch at the current time.
    * </pre>
    *
    * <code>bytes resume_token = 3 [json_name = "resumeToken"];</code>
@@ -81,8 +81,8 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to send the current state of all watched keys at the start and after every gap. With a resume token, the
-   * initial state is sent only if the watch can't continue from the token. Default: false.
+   * Whether to send the current state of all watched keys at the start and after every gap. If you pass a resume token,
+   * the initial state is sent only if the watch can't resume from that token. Default: false.
    * </pre>
    *
    * <code>bool include_current = 4 [json_name = "includeCurrent"];</code>
@@ -92,7 +92,7 @@ public interface WatchRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to leave out `Value.data`. Default: false.
+   * Whether to omit `Value.data`. Default: false.
    * </pre>
    *
    * <code>bool omit_data = 5 [json_name = "omitData"];</code>

@@ -60,8 +60,8 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.KeyChange> changes_;
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -72,8 +72,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -85,8 +85,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -97,8 +97,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -109,8 +109,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -125,9 +125,9 @@ private static final long serialVersionUID = 0L;
   private boolean gap_ = false;
   /**
    * <pre>
-   * Whether changes before this message may have been missed. With `include_current`, the server then resends all
-   * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-   * wait for `synced` and then read the watched keys yourself.
+   * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+   * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+   * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
    * </pre>
    *
    * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -142,9 +142,10 @@ private static final long serialVersionUID = 0L;
   private boolean synced_ = false;
   /**
    * <pre>
-   * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-   * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-   * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+   * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+   * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+   * reads or is delivered by the watch.
    * </pre>
    *
    * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -159,9 +160,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.Timestamp completeUntil_;
   /**
    * <pre>
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -173,9 +174,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -187,9 +188,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -203,9 +204,9 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-   * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-   * with a gap.
+   * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+   * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+   * too old, the resumed watch starts with a gap.
    * </pre>
    *
    * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>
@@ -700,8 +701,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -715,8 +716,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -730,8 +731,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -745,8 +746,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -765,8 +766,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -784,8 +785,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -803,8 +804,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -823,8 +824,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -842,8 +843,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -861,8 +862,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -881,8 +882,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -899,8 +900,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -917,8 +918,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -929,8 +930,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -944,8 +945,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -960,8 +961,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -972,8 +973,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -985,8 +986,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-     * are sent after 10 seconds without a message.
+     * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+     * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
      * </pre>
      *
      * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -1013,9 +1014,9 @@ private static final long serialVersionUID = 0L;
     private boolean gap_ ;
     /**
      * <pre>
-     * Whether changes before this message may have been missed. With `include_current`, the server then resends all
-     * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-     * wait for `synced` and then read the watched keys yourself.
+     * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+     * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+     * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
      * </pre>
      *
      * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -1027,9 +1028,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether changes before this message may have been missed. With `include_current`, the server then resends all
-     * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-     * wait for `synced` and then read the watched keys yourself.
+     * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+     * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+     * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
      * </pre>
      *
      * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -1045,9 +1046,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether changes before this message may have been missed. With `include_current`, the server then resends all
-     * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-     * wait for `synced` and then read the watched keys yourself.
+     * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+     * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+     * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
      * </pre>
      *
      * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -1063,9 +1064,10 @@ private static final long serialVersionUID = 0L;
     private boolean synced_ ;
     /**
      * <pre>
-     * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-     * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-     * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+     * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+     * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+     * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+     * reads or is delivered by the watch.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1077,9 +1079,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-     * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-     * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+     * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+     * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+     * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+     * reads or is delivered by the watch.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1095,9 +1098,10 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-     * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-     * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+     * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+     * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+     * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+     * reads or is delivered by the watch.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1115,9 +1119,9 @@ private static final long serialVersionUID = 0L;
         com.google.protobuf.Timestamp, com.google.protobuf.Timestamp.Builder, com.google.protobuf.TimestampOrBuilder> completeUntilBuilder_;
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1128,9 +1132,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1145,9 +1149,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1165,9 +1169,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1185,9 +1189,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1212,9 +1216,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1231,9 +1235,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1245,9 +1249,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1262,9 +1266,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-     * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-     * unset until the time is known.
+     * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+     * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+     * while a replica is unreachable. It is unset until the server can determine it.
      * </pre>
      *
      * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -1286,9 +1290,9 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString resumeToken_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-     * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-     * with a gap.
+     * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+     * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+     * too old, the resumed watch starts with a gap.
      * </pre>
      *
      * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>
@@ -1300,9 +1304,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-     * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-     * with a gap.
+     * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+     * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+     * too old, the resumed watch starts with a gap.
      * </pre>
      *
      * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>
@@ -1318,9 +1322,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-     * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-     * with a gap.
+     * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+     * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+     * too old, the resumed watch starts with a gap.
      * </pre>
      *
      * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>

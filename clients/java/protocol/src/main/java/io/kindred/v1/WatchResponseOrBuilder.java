@@ -12,8 +12,8 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -22,8 +22,8 @@ public interface WatchResponseOrBuilder extends
       getChangesList();
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -31,8 +31,8 @@ public interface WatchResponseOrBuilder extends
   io.kindred.v1.KeyChange getChanges(int index);
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -40,8 +40,8 @@ public interface WatchResponseOrBuilder extends
   int getChangesCount();
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -50,8 +50,8 @@ public interface WatchResponseOrBuilder extends
       getChangesOrBuilderList();
   /**
    * <pre>
-   * The keys that changed. The list is empty in the first message, which is sent immediately, and in heartbeats, which
-   * are sent after 10 seconds without a message.
+   * The keys that changed. The list is empty in the first message, which the server sends immediately. It is also empty
+   * in heartbeats, which the server sends when the stream has been idle for 10 seconds.
    * </pre>
    *
    * <code>repeated .kindred.v1.KeyChange changes = 1 [json_name = "changes"];</code>
@@ -61,9 +61,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Whether changes before this message may have been missed. With `include_current`, the server then resends all
-   * existing keys, and any key that is not resent by the time of `synced` no longer exists. Without `include_current`,
-   * wait for `synced` and then read the watched keys yourself.
+   * Whether the watch may have missed changes before this message. If you set `include_current`, the server then
+   * resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
+   * you didn't set `include_current`, wait for `synced` and then read the watched keys yourself.
    * </pre>
    *
    * <code>bool gap = 2 [json_name = "gap"];</code>
@@ -73,9 +73,10 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * Whether the watch has caught up. It is true once after the start and once after every gap. With `include_current`,
-   * it means that the current state of all watched keys has been sent. Without `include_current`, it means that every
-   * `QUORUM` read from now on reflects all writes that preceded the watch and that the watch doesn't send.
+   * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
+   * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
+   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
+   * reads or is delivered by the watch.
    * </pre>
    *
    * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -85,9 +86,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -96,9 +97,9 @@ public interface WatchResponseOrBuilder extends
   boolean hasCompleteUntil();
   /**
    * <pre>
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -107,9 +108,9 @@ public interface WatchResponseOrBuilder extends
   com.google.protobuf.Timestamp getCompleteUntil();
   /**
    * <pre>
-   * The time up to which the watch is complete. Every write that any replica had accepted by this time has been sent or
-   * preceded the watch. It is usually 10 to 20 seconds in the past, and older while a replica is unreachable. It is
-   * unset until the time is known.
+   * The time up to which the watch is complete. The server has sent every write that any replica accepted between the
+   * start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
+   * while a replica is unreachable. It is unset until the server can determine it.
    * </pre>
    *
    * <code>.google.protobuf.Timestamp complete_until = 4 [json_name = "completeUntil"];</code>
@@ -118,9 +119,9 @@ public interface WatchResponseOrBuilder extends
 
   /**
    * <pre>
-   * A token that continues the watch after this message. It is always set. It stays usable while the replicas retain
-   * the later changes, which depends on the `watch` section of the configuration. With an older token, the watch starts
-   * with a gap.
+   * A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
+   * retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
+   * too old, the resumed watch starts with a gap.
    * </pre>
    *
    * <code>bytes resume_token = 5 [json_name = "resumeToken"];</code>

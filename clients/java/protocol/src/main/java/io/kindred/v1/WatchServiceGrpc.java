@@ -114,9 +114,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-     * Resume it through another node with the last resume token.
+     * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+     * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+     * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
      * </pre>
      */
     default void watch(io.kindred.v1.WatchRequest request,
@@ -160,9 +160,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-     * Resume it through another node with the last resume token.
+     * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+     * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+     * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
      * </pre>
      */
     public void watch(io.kindred.v1.WatchRequest request,
@@ -193,9 +193,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-     * Resume it through another node with the last resume token.
+     * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+     * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+     * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
      * </pre>
      */
     @io.grpc.ExperimentalApi("https://github.com/grpc/grpc-java/issues/10918")
@@ -227,9 +227,9 @@ public final class WatchServiceGrpc {
 
     /**
      * <pre>
-     * Streams changes to a key or a range until the client cancels the call. Every change is reflected in a state that
-     * the server sends, unless the server reports a gap. When the node shuts down, the stream ends with `UNAVAILABLE`.
-     * Resume it through another node with the last resume token.
+     * Streams changes to a key or a range until the client cancels the call. The server sends the latest state of each
+     * key that changes, and reports a gap if it may have missed a change. When the node shuts down, the stream ends with
+     * `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
      * </pre>
      */
     public java.util.Iterator<io.kindred.v1.WatchResponse> watch(

@@ -56,7 +56,7 @@ private static final long serialVersionUID = 0L;
   private boolean includeTokens_ = false;
   /**
    * <pre>
-   * Whether to fill `Node.tokens`. Default: false.
+   * Whether to populate `Node.tokens`. Default: false.
    * </pre>
    *
    * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -370,7 +370,7 @@ private static final long serialVersionUID = 0L;
     private boolean includeTokens_ ;
     /**
      * <pre>
-     * Whether to fill `Node.tokens`. Default: false.
+     * Whether to populate `Node.tokens`. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -382,7 +382,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to fill `Node.tokens`. Default: false.
+     * Whether to populate `Node.tokens`. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>
@@ -398,7 +398,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * Whether to fill `Node.tokens`. Default: false.
+     * Whether to populate `Node.tokens`. Default: false.
      * </pre>
      *
      * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>

@@ -12,7 +12,7 @@ public interface WatchTopologyRequestOrBuilder extends
 
   /**
    * <pre>
-   * Whether to fill `Node.tokens`. Default: false.
+   * Whether to populate `Node.tokens`. Default: false.
    * </pre>
    *
    * <code>bool include_tokens = 1 [json_name = "includeTokens"];</code>

@@ -144,8 +144,8 @@ private static final long serialVersionUID = 0L;
   public static final int REPLICAS_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -157,8 +157,8 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -229,9 +229,10 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-   * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
-   * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
-   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
+   * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+   * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+   * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+   * applied twice.
    * </pre>
    *
    * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -247,9 +248,9 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-   * (`REQUEST_FORGOTTEN`). Default: false.
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -262,9 +263,9 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-   * (`REQUEST_FORGOTTEN`). Default: false.
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -833,8 +834,8 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -845,8 +846,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -860,8 +861,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -877,8 +878,8 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-     * (`INVALID_REQUEST`).
+     * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+     * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
      * </pre>
      *
      * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -1041,9 +1042,10 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-     * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
-     * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
-     * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
+     * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+     * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+     * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+     * applied twice.
      * </pre>
      *
      * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -1056,9 +1058,10 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-     * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
-     * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
-     * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
+     * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+     * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+     * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+     * applied twice.
      * </pre>
      *
      * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -1075,9 +1078,10 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-     * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
-     * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
-     * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
+     * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+     * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+     * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+     * applied twice.
      * </pre>
      *
      * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -1094,9 +1098,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-     * (`REQUEST_FORGOTTEN`). Default: false.
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+     * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+     * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -1109,9 +1113,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-     * (`REQUEST_FORGOTTEN`). Default: false.
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+     * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+     * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -1124,9 +1128,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-     * (`REQUEST_FORGOTTEN`). Default: false.
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+     * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+     * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -1143,9 +1147,9 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-     * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-     * (`REQUEST_FORGOTTEN`). Default: false.
+     * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+     * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+     * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
      * </pre>
      *
      * <code>optional bool retry = 7 [json_name = "retry"];</code>

@@ -40,8 +40,8 @@ public interface WriteOptionsOrBuilder extends
 
   /**
    * <pre>
-   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -50,8 +50,8 @@ public interface WriteOptionsOrBuilder extends
   boolean hasReplicas();
   /**
    * <pre>
-   * An explicit number of replicas (W), from 1 to N. Any other number fails with `INVALID_ARGUMENT`
-   * (`INVALID_REQUEST`).
+   * An explicit number of replicas (W), from 1 to N. If the number is out of range, the call fails with
+   * `INVALID_ARGUMENT` (`INVALID_REQUEST`).
    * </pre>
    *
    * <code>uint32 replicas = 2 [json_name = "replicas"];</code>
@@ -100,9 +100,10 @@ public interface WriteOptionsOrBuilder extends
   /**
    * <pre>
    * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-   * counts only once, no matter how often or through which nodes you send it, for as long as the version that it
-   * created exists and for a short time afterward. Reusing the ID for a different write fails with `INVALID_ARGUMENT`
-   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retry may be applied twice.
+   * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
+   * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
+   * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
+   * applied twice.
    * </pre>
    *
    * <code>bytes request_id = 5 [json_name = "requestId"];</code>
@@ -113,9 +114,9 @@ public interface WriteOptionsOrBuilder extends
   /**
    * <pre>
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-   * (`REQUEST_FORGOTTEN`). Default: false.
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>
@@ -125,9 +126,9 @@ public interface WriteOptionsOrBuilder extends
   /**
    * <pre>
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. A linearizable key remembers its last
-   * 32 requests. If Kindred can no longer tell an older retry from a new write, the call fails with `ABORTED`
-   * (`REQUEST_FORGOTTEN`). Default: false.
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
+   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
+   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
    * </pre>
    *
    * <code>optional bool retry = 7 [json_name = "retry"];</code>

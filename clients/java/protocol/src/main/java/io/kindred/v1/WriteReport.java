@@ -7,7 +7,7 @@ package io.kindred.v1;
 
 /**
  * <pre>
- * How far a write had been replicated when the server responded. Replication to all N replicas continues afterward.
+ * The replication status of a write at the time of the response. Replication to all N replicas continues afterward.
  * </pre>
  *
  * Protobuf type {@code kindred.v1.WriteReport}
@@ -59,7 +59,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-   * gave an explicit number of replicas.
+   * asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -71,7 +71,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-   * gave an explicit number of replicas.
+   * asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -195,7 +195,7 @@ private static final long serialVersionUID = 0L;
   private long topologyEpoch_ = 0L;
   /**
    * <pre>
-   * The map version that determined which replicas were written.
+   * The map version that determined which replicas received the write.
    * </pre>
    *
    * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -435,7 +435,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How far a write had been replicated when the server responded. Replication to all N replicas continues afterward.
+   * The replication status of a write at the time of the response. Replication to all N replicas continues afterward.
    * </pre>
    *
    * Protobuf type {@code kindred.v1.WriteReport}
@@ -649,7 +649,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-     * gave an explicit number of replicas.
+     * asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -661,7 +661,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-     * gave an explicit number of replicas.
+     * asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -677,7 +677,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-     * gave an explicit number of replicas.
+     * asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -691,7 +691,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-     * gave an explicit number of replicas.
+     * asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -709,7 +709,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-     * gave an explicit number of replicas.
+     * asked for an explicit number of replicas.
      * </pre>
      *
      * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -999,7 +999,7 @@ private static final long serialVersionUID = 0L;
     private long topologyEpoch_ ;
     /**
      * <pre>
-     * The map version that determined which replicas were written.
+     * The map version that determined which replicas received the write.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -1011,7 +1011,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The map version that determined which replicas were written.
+     * The map version that determined which replicas received the write.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
@@ -1027,7 +1027,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The map version that determined which replicas were written.
+     * The map version that determined which replicas received the write.
      * </pre>
      *
      * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>

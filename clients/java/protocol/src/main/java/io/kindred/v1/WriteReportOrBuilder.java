@@ -13,7 +13,7 @@ public interface WriteReportOrBuilder extends
   /**
    * <pre>
    * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-   * gave an explicit number of replicas.
+   * asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -23,7 +23,7 @@ public interface WriteReportOrBuilder extends
   /**
    * <pre>
    * The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
-   * gave an explicit number of replicas.
+   * asked for an explicit number of replicas.
    * </pre>
    *
    * <code>.kindred.v1.ConsistencyLevel achieved = 1 [json_name = "achieved"];</code>
@@ -95,7 +95,7 @@ public interface WriteReportOrBuilder extends
 
   /**
    * <pre>
-   * The map version that determined which replicas were written.
+   * The map version that determined which replicas received the write.
    * </pre>
    *
    * <code>uint64 topology_epoch = 7 [json_name = "topologyEpoch"];</code>
