@@ -48,6 +48,15 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
     checkBucket(bucket, index, config.cluster.replication, problems);
   });
   checkJwt(raw.access.jwt, problems);
+  if (config.http.console && !config.http.api) {
+    problems.push({
+      paths: [
+        ['http', 'console'],
+        ['http', 'api'],
+      ],
+      message: 'is true, but http.api is false: the console uses the HTTP API, so enable both',
+    });
+  }
   for (const { fields, message } of tlsProblems(config.tls)) {
     problems.push({ paths: fields.map((field) => ['tls', field]), message });
   }

@@ -49,6 +49,22 @@ const host = () =>
     if (message !== undefined) issues.push({ code: 'custom', input: value, message });
   });
 
+const hostPattern = () =>
+  z
+    .string()
+    .regex(
+      /^(\*\.)?[\w.-]{1,253}$/,
+      'must be a host name such as db.example.com or *.example.com, without a scheme or a port',
+    );
+
+const origin = () =>
+  z
+    .string()
+    .refine(
+      (value) => !value.includes('*') && URL.parse(value)?.origin === value,
+      'must be an origin such as https://app.example.com, in lowercase and without a wildcard, a default port, a path or a trailing slash',
+    );
+
 // A file may omit a whole section, so each of its fields must be optional or have a default.
 const section = <Fields extends z.ZodRawShape>(fields: Fields) =>
   z.strictObject(fields).prefault({} as never);
@@ -206,6 +222,21 @@ export const settings = z.strictObject({
     api: z.boolean().default(false),
     /** Whether the node serves the [web console](docs/operating/console.md). The console requires `http.api`. */
     console: z.boolean().default(false),
+    /**
+     * Additional host names that clients may use to reach the API and the console, such as the name of a load balancer.
+     * `*.example.com` matches all subdomains. The node always accepts IP addresses, `localhost`, its own host and the names in its
+     * certificate. It rejects other names to prevent DNS rebinding.
+     */
+    allowed_hosts: z.array(hostPattern()).max(100).default([]),
+    /**
+     * The origins of other websites whose pages may call the API, such as `https://app.example.com`. The console doesn't need an
+     * entry.
+     */
+    allowed_origins: z.array(origin()).max(100).default([]),
+    /** The maximum number of connections that use the API or the console. Metrics and health checks don't count toward it. */
+    connections_max: integer(1, 100_000).default(1024),
+    /** How long a client may take to send the body of a request. */
+    body_ms_max: integer(100, hourMs).default(10_000),
   }),
 
   /** This setting controls what [traces](docs/operating/tracing.md) contain. The standard `OTEL_*` variables turn tracing on. */

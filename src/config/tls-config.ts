@@ -45,7 +45,13 @@ export function tlsProblems(tls: TlsConfig): readonly TlsProblem[] {
 }
 
 /** Returns the ports that accept unencrypted connections from other machines. */
-export function plainPorts({ listen, tls }: Pick<Config, 'listen' | 'tls'>): readonly string[] {
+export function plainPorts({
+  listen,
+  tls,
+  http,
+}: Pick<Config, 'listen' | 'tls' | 'http'>): readonly string[] {
   if (isLoopback(listen.host)) return [];
-  return [...(tls.clients === 'required' ? [] : ['client']), ...(tls.peers === 'required' ? [] : ['peer'])];
+  // The HTTP API follows `tls.clients`, whatever `tls.metrics` is.
+  const clientPorts = http.api ? ['client', 'http'] : ['client'];
+  return [...(tls.clients === 'required' ? [] : clientPorts), ...(tls.peers === 'required' ? [] : ['peer'])];
 }

@@ -41,6 +41,26 @@ export interface IncomingUnaryCall extends IncomingCall {
 /** Receives a unary call once its request is complete. */
 export type TakeUnaryCall = (call: IncomingUnaryCall) => void;
 
+/** The destination of a call's streamed responses. */
+export interface MessageSink {
+  /** True if the client has stopped waiting for responses. */
+  readonly cancelled: boolean;
+  readonly stream: CallStream;
+  /** Sends one message. The next message, or the end of the call, must wait until `written` is called. */
+  write(message: Uint8Array, written: () => void): void;
+  end(): void;
+  fail(status: StatusObject): void;
+}
+
+export interface IncomingStreamCall extends IncomingCall, MessageSink {
+  readonly request: Buffer;
+  /** Sets the single listener that is called when the call ends, whether or not it succeeded. */
+  onceOver(listener: () => void): void;
+}
+
+/** Receives a server-streaming call once its request is complete. */
+export type TakeStreamCall = (call: IncomingStreamCall) => void;
+
 /** A request that can't be read, because it exceeds the message size limit or violates the gRPC protocol. */
 export interface UnreadRequest {
   /** For example, `/kindred.v1.KeyValueService/Get`. */

@@ -12,10 +12,10 @@ import { DuplexHandler } from './handlers/duplex-handler.ts';
 import type { HandlerParts } from './handlers/handler-parts.ts';
 import { ServerStreamHandler } from './handlers/server-stream-handler.ts';
 import { unaryHandler } from './handlers/unary-handler.ts';
-import type { TakeUnaryCall } from './incoming-call.ts';
+import type { TakeStreamCall, TakeUnaryCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
 import type { Service } from './service.ts';
-import { GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
+import { GrpcJsStreamCall, GrpcJsUnaryCall } from './transports/grpc-js-call.ts';
 
 export interface Route {
   /** For example, `/kindred.v1.KeyValueService/Get`. */
@@ -26,6 +26,8 @@ export interface Route {
   readonly handle: UntypedHandleCall;
   /** The transport-independent entry point of a unary method. */
   readonly take?: TakeUnaryCall;
+  /** The transport-independent entry point of a server-streaming method. */
+  readonly takeStream?: TakeStreamCall;
 }
 
 export function routesOf(
@@ -52,9 +54,11 @@ export function routesOf(
       return { path, method, type: 'bidi', handle: handle as UntypedHandleCall };
     }
     if (described.responseStream) {
-      const handle: handleServerStreamingCall<Buffer, Buffer> = (call) =>
+      const takeStream: TakeStreamCall = (call) =>
         begin(new ServerStreamHandler(parts, method, handler, call));
-      return { path, method, type: 'serverStream', handle: handle as UntypedHandleCall };
+      const handle: handleServerStreamingCall<Buffer, Buffer> = (call) =>
+        takeStream(new GrpcJsStreamCall(call));
+      return { path, method, type: 'serverStream', handle: handle as UntypedHandleCall, takeStream };
     }
     const take = unaryHandler(parts, method, handler);
     const handle: handleUnaryCall<Buffer, Buffer> = (call, callback) =>

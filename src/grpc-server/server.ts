@@ -14,11 +14,11 @@ import { type HandlerDependencies, handlerParts } from './handlers/handler-parts
 import { unaryCalls } from './handlers/unary-call.ts';
 import { Health } from './health.ts';
 import { type CallRoutes, previousAttemptsHeader, type TakeUnaryCall } from './incoming-call.ts';
-import type { Method } from './method.ts';
 import { reflectionServices } from './reflection.ts';
-import { routesOf } from './routes.ts';
+import { type Route, routesOf } from './routes.ts';
 import type { Service } from './service.ts';
 import { grpcJsStreams } from './transports/grpc-js-stream.ts';
+import { InProcessTransport } from './transports/in-process.ts';
 import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
 import { keepaliveMs, keepaliveTimeoutMs, OwnConnections } from './transports/own-connections.ts';
 
@@ -54,6 +54,8 @@ export interface ClientServer {
   readonly requestsInFlight: number;
   readonly bytesInFlight: number;
   readonly connections: number;
+  /** The entry point for the HTTP API. The simulator's client port has none. */
+  readonly inProcess?: InProcessTransport;
   /**
    * Stops accepting work: health reports NOT_SERVING, and calls fail with UNAVAILABLE and NODE_DRAINING. Resolves to true when all
    * accepted calls have finished, or to false after `boundMs`. The port stays open, so that clients can see why they are rejected.
@@ -94,17 +96,18 @@ export async function startServer(
   const listed = [healthService.definition.fullName, ...names];
   const reflection = reflectionServices(dependencies.descriptors, listed);
   const unary = new Map<string, TakeUnaryCall>();
-  const methods = new Map<string, Method>();
+  const byPath = new Map<string, Route>();
   for (const each of [...services, healthService, ...reflection]) {
-    for (const { path, method, type, handle, take } of routesOf(parts, each)) {
+    for (const route of routesOf(parts, each)) {
+      const { path, type, handle, take } = route;
       grpc.register(path, handle, passThrough, passThrough, type);
-      methods.set(path, method);
+      byPath.set(path, route);
       if (take !== undefined) unary.set(path, take);
     }
   }
   const routes: CallRoutes = {
     unary,
-    rejectUnread: (request) => parts.failures.rejectUnread(methods.get(request.path), request),
+    rejectUnread: (request) => parts.failures.rejectUnread(byPath.get(request.path)?.method, request),
   };
   const endStreamsOf = (connection: object): void => parts.rules.endStreamsOf(connection);
   const own = new OwnConnections({ env, uploads: admission.uploads, endStreamsOf }, options);
@@ -116,7 +119,10 @@ export async function startServer(
   const reject = (socket: Socket, problem: string): void => {
     const calls: ServeStream = (stream, { path, fields }) => {
       const isRetry = fields.some(({ name, value }) => name === previousAttemptsHeader && Number(value) > 0);
-      stream.respond(failureBlock(parts.failures.rejectCaller(methods.get(path), problem, isRetry)), true);
+      stream.respond(
+        failureBlock(parts.failures.rejectCaller(byPath.get(path)?.method, problem, isRetry)),
+        true,
+      );
     };
     own.accept(socket, calls, rejectedAgeMs);
   };
@@ -149,6 +155,7 @@ export async function startServer(
 
   return {
     port,
+    inProcess: new InProcessTransport(dependencies, byPath, options),
     get requestsInFlight() {
       return admission.requests;
     },

@@ -14,6 +14,7 @@ import { descriptors } from '../gen/descriptors.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
+import type { HttpApi } from '../http-api/http-api.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
@@ -23,6 +24,7 @@ import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner } from './service-runner.ts';
+import { wireHttpApi } from './wiring/wire-http-api.ts';
 import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
@@ -42,6 +44,7 @@ export class Node {
   readonly #health: MemberHealthSource;
   #server: ClientServer | undefined;
   #http: HttpPort | undefined;
+  #api: HttpApi | undefined;
   #stopped: Promise<void> | undefined;
 
   /** Use `Node.start`. */
@@ -81,10 +84,11 @@ export class Node {
       return reason === undefined ? { kind: 'ready' } : { kind: 'unready', reason };
     };
     metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
+    const api = config.http.api ? await wireHttpApi(config, foundation, readiness) : undefined;
     // Open this port first, because reading a large store and waiting for peers can be slow, and supervisors restart a node that
     // doesn't respond.
     const http = (overrides.openHttpPort ?? startHttp)(
-      { metrics: { text: () => metrics.text(endOfTick) }, readiness, gate: security?.http },
+      { metrics: { text: () => metrics.text(endOfTick) }, readiness, gate: security?.http, api },
       { host: config.listen.host, port: layout.self.httpPort },
     );
     // Ignore the error for now. If the port is in use, the node is probably already running, and opening the store fails with a
@@ -103,6 +107,7 @@ export class Node {
       throw error;
     }
     node = new Node(config, parts);
+    node.#api = api;
     try {
       node.#http = await http;
       await node.#join(givenUp);
@@ -187,6 +192,7 @@ export class Node {
       },
       { ...timeouts, ...limits, host, http2, port: clientPort },
     );
+    if (this.#server.inProcess !== undefined) this.#api?.open(this.#server.inProcess);
     readGauges(this.metrics, this.#parts, this.#server);
     if (this.config.storage.engine !== 'memory') readDisk(this.metrics, this.config.storage.path);
     log.info(
@@ -219,9 +225,12 @@ export class Node {
 
   async #drain(deadlineMs: number): Promise<void> {
     if (this.#server === undefined) return;
+    this.#api?.startDraining();
     const finished = await this.#server.drain(deadlineMs);
     if (!finished)
       this.#parts.log.warn({ deadlineMs }, 'requests were still in flight when the drain timed out');
-    await this.#server.close();
+    await (this.#api === undefined
+      ? this.#server.close()
+      : Promise.all([this.#server.close(), this.#api.flush()]));
   }
 }

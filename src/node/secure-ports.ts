@@ -5,7 +5,7 @@ import type { Caller } from '../core/tls/caller.ts';
 import { type NodeNameOptions, nodeNameProblem } from '../core/tls/node-name.ts';
 import type { Env } from '../env/env.ts';
 import { peerChannels } from '../env/network.ts';
-import { httpConnectionsMax } from '../observe/http.ts';
+import { type HttpGate, httpConnectionsMax } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { PeerSockets } from '../peer-link/peer-sockets.ts';
@@ -17,7 +17,7 @@ export interface SecurePorts {
   readonly certificates: Certificates;
   /** Each port has a gate that enforces its TLS requirements. The gate is `undefined` if TLS is off for that port. */
   readonly clients: Gate | undefined;
-  readonly http: Gate | undefined;
+  readonly http: HttpGate | undefined;
   readonly peers: PeerSockets | undefined;
 }
 
@@ -38,7 +38,8 @@ export function securePorts(
     members,
     node,
     join,
-  }: Pick<Config, 'tls' | 'limits' | 'members' | 'node' | 'join'> & {
+    http,
+  }: Pick<Config, 'tls' | 'http' | 'limits' | 'members' | 'node' | 'join'> & {
     readonly cluster: { readonly id: string | undefined };
   },
   {
@@ -77,24 +78,14 @@ export function securePorts(
       { env, log, certificates, refused: (reason) => metrics.connectionsRejected.with(port, reason).add() },
       { ...bounds, ...options, advice: advice[port] },
     );
-  const { clients, metrics: http, peers, clientCertificates } = tls;
+  const { clients, peers, clientCertificates } = tls;
   return {
     certificates,
     clients:
       clients === 'off'
         ? undefined
         : gate('client', { tls: clients, certificates: clientCertificates, protocol: 'h2' }),
-    http:
-      http === 'off'
-        ? undefined
-        : gate('http', {
-            tls: http,
-            certificates: clientCertificates,
-            protocol: 'http/1.1',
-            servesUnauthenticated: true,
-            // Use a lower limit, because this port allows few connections and health probes must always be able to connect.
-            handshakesMax: httpConnectionsMax / 2,
-          }),
+    http: httpGate(tls, http, (options) => gate('http', options), bounds.handshakesMax),
     peers:
       peers === 'off'
         ? undefined
@@ -115,6 +106,38 @@ export function securePorts(
             },
             { names, connectsSecurely: peers !== 'optional' },
           ),
+  };
+}
+
+/**
+ * Creates the gate of the HTTP port. `/metrics` follows `tls.metrics`, and the API follows `tls.clients`, so that it is never easier
+ * to reach than the client port. If only one of them requires TLS, the gate accepts plaintext and each request is checked.
+ */
+function httpGate(
+  { metrics, clients, clientCertificates }: Config['tls'],
+  http: Config['http'],
+  create: (options: Omit<GateOptions, 'advice' | 'handshakeMsMax'>) => Gate,
+  clientHandshakesMax: number,
+): HttpGate | undefined {
+  const needs = { metrics, api: http.api ? clients : metrics };
+  if (needs.metrics === 'off' && needs.api === 'off') return undefined;
+  const gate = create({
+    tls: needs.metrics === 'required' && needs.api === 'required' ? 'required' : 'optional',
+    certificates: clientCertificates,
+    protocol: 'http/1.1',
+    servesUnauthenticated: true,
+    // Use a lower limit, because this port allows few connections and health probes must always be able to connect.
+    handshakesMax: Math.max(
+      httpConnectionsMax / 2,
+      http.api ? Math.min(clientHandshakesMax, http.connectionsMax) : 0,
+    ),
+  });
+  return {
+    admit: (socket, enter) => gate.admit(socket, enter),
+    plainTextRejection: (socket, endpoint) =>
+      needs[endpoint] === 'required' && !('encrypted' in socket)
+        ? gate.plainTextRejection(socket)
+        : undefined,
   };
 }
 

@@ -1,9 +1,16 @@
 /**
  * The HTTP port, which serves `/metrics`, `/healthz` (liveness) and `/readyz` (readiness). It responds from memory, accepts only
- * GET and HEAD, and limits connections, header size and request time, so that a scraper can't harm the node.
+ * GET and HEAD, and limits connections, header size and request time, so that a scraper can't harm the node. If the HTTP API is
+ * enabled, it receives the requests for all other paths.
  */
 
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import {
+  createServer,
+  type IncomingMessage,
+  type Server,
+  type ServerOptions,
+  type ServerResponse,
+} from 'node:http';
 import {
   type AddressInfo,
   createServer as createNetServer,
@@ -20,6 +27,17 @@ export interface HttpDependencies {
   readonly readiness: () => Readiness;
   /** Authenticates connections. Without it, all endpoints are public and use plaintext. */
   readonly gate?: HttpGate | undefined;
+  readonly api?: HttpApplication | undefined;
+}
+
+/** Serves the paths that aren't monitoring endpoints. */
+export interface HttpApplication {
+  /** Replaces the port's limits, which are too tight for tokens, uploads and streams. */
+  readonly serverOptions: ServerOptions;
+  readonly connectionsMax: number;
+  /** Called once, before the server accepts connections. */
+  attach(server: Server): void;
+  serve(request: IncomingMessage, response: ServerResponse, stranger: Stranger | undefined): void;
 }
 
 /**
@@ -31,10 +49,12 @@ export interface HttpGate {
     socket: Socket,
     enter: (socket: Socket, problem: string | undefined, report?: () => void) => void,
   ): void;
+  /** Returns a rejection if the connection was admitted in plaintext, but the endpoint requires TLS. */
+  plainTextRejection?(socket: Socket, endpoint: 'metrics' | 'api'): Stranger | undefined;
 }
 
 /** A connection that may use only the health endpoints. */
-interface Stranger {
+export interface Stranger {
   readonly problem: string;
   readonly report: (() => void) | undefined;
 }
@@ -49,6 +69,7 @@ export interface HttpPort {
 export const httpConnectionsMax = 64;
 const headerBytesMax = 8192;
 const requestMsMax = 5000;
+const monitoringPath = /^\/(?:metrics|healthz|readyz)(?:\?|$)/;
 
 /** Rejects with the system error (`EADDRINUSE`, `EACCES`) if the port can't be bound. */
 export async function startHttp(
@@ -64,6 +85,7 @@ export async function startHttp(
     return scrape;
   };
   const strangers = new WeakMap<Socket, Stranger>();
+  const { gate, api } = dependencies;
   const server = createServer(
     {
       maxHeaderSize: headerBytesMax,
@@ -71,11 +93,18 @@ export async function startHttp(
       headersTimeout: requestMsMax,
       keepAliveTimeout: requestMsMax,
       connectionsCheckingInterval: 1000,
+      ...api?.serverOptions,
     },
     (request, response) => {
-      const stranger = strangers.get(request.socket);
+      const { socket } = request;
+      const isApi = api !== undefined && !monitoringPath.test(request.url ?? '');
+      const stranger = strangers.get(socket) ?? gate?.plainTextRejection?.(socket, isApi ? 'api' : 'metrics');
       // Disable keep-alive. Otherwise, `HttpGate` could close the connection in the middle of a later response.
       if (stranger !== undefined) response.setHeader('Connection', 'close');
+      if (isApi) {
+        api.serve(request, response, stranger);
+        return;
+      }
       answer(request, response, metricsText, dependencies.readiness, stranger).catch((error: Error) => {
         if (response.headersSent) response.destroy();
         else reply(response, 500, `${error.message}\n`);
@@ -83,10 +112,10 @@ export async function startHttp(
     },
   );
   server.maxRequestsPerSocket = 1000;
-  const { gate } = dependencies;
+  api?.attach(server);
   const open = new Set<Socket>();
   const listener = gate === undefined ? server : gatedListener(server, gate, { open, strangers });
-  listener.maxConnections = httpConnectionsMax;
+  listener.maxConnections = api?.connectionsMax ?? httpConnectionsMax;
   await listen(listener, options);
   return {
     port: (listener.address() as AddressInfo).port,
@@ -141,7 +170,7 @@ async function answer(
     response.setHeader('Allow', 'GET, HEAD');
     // The body isn't read, so the connection can't be reused.
     response.setHeader('Connection', 'close');
-    reply(response, 405, 'only GET and HEAD are allowed\n');
+    reply(response, 405, `only GET and HEAD are allowed${apiAdvice(request)}\n`);
     return;
   }
   const path = request.url?.split('?', 1)[0];
@@ -164,8 +193,14 @@ async function answer(
       return;
     }
     default:
-      reply(response, 404, 'not found; try /metrics, /healthz or /readyz\n');
+      reply(response, 404, `not found; try /metrics, /healthz or /readyz${apiAdvice(request)}\n`);
   }
+}
+
+/** Returns a sentence that names the setting to enable, if the request is meant for the API or the console. */
+function apiAdvice({ url = '' }: IncomingMessage): string {
+  if (!/^\/(?:$|v1\/|console|kindred\.v1\.)/.test(url)) return '';
+  return '. To enable the HTTP API, set http.api to true. For the console, also set http.console';
 }
 
 function reply(

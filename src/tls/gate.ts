@@ -138,11 +138,23 @@ export class Gate {
     const arrival = this.#leave(name, socket);
     if (arrival === undefined) return;
     if (this.#options.tls === 'optional') arrival.enter(socket, undefined);
-    else {
-      // The CLI looks for the phrase "takes TLS only" in this message and adds its own advice.
-      const problem = `this port takes TLS only, but the connection is plaintext: ${this.#options.advice.plainText}`;
-      this.#reject(arrival, socket, 'plain-text', problem);
-    }
+    else this.#reject(arrival, socket, 'plain-text', this.#plainTextProblem);
+  }
+
+  get #plainTextProblem(): string {
+    // The CLI looks for the phrase "takes TLS only" in this message and adds its own advice.
+    return `this port takes TLS only, but the connection is plaintext: ${this.#options.advice.plainText}`;
+  }
+
+  /** Returns the rejection for a plaintext request, on a port that requires TLS for only some of its endpoints. */
+  plainTextRejection(socket: Socket): { readonly problem: string; readonly report: () => void } {
+    const problem = this.#plainTextProblem;
+    return { problem, report: () => this.#report(socket, 'plain-text', problem) };
+  }
+
+  #report(socket: Socket, reason: string, problem: string): void {
+    this.#deps.refused(reason);
+    this.#warn(reason, socket, `a connection was rejected: ${problem}`);
   }
 
   #secured(socket: TLSSocket): void {
@@ -218,10 +230,7 @@ export class Gate {
   }
 
   #reject({ enter }: Arrival, socket: Socket, reason: string, problem: string): void {
-    const report = (): void => {
-      this.#deps.refused(reason);
-      this.#warn(reason, socket, `a connection was rejected: ${problem}`);
-    };
+    const report = (): void => this.#report(socket, reason, problem);
     if (this.#options.servesUnauthenticated !== true) report();
     this.#strangers.add(socket);
     const timer = this.#deps.env.timers.after(this.#options.handshakeMsMax, () => socket.destroy());

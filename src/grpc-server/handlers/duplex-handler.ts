@@ -12,7 +12,7 @@ import type { PresentedCredentials } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { DuplexCall, DuplexListener } from '../service.ts';
 import { grpcStatusOf } from '../status.ts';
-import { GrpcJsCall, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
+import { GrpcJsCall, GrpcJsSink, requestReceived, streamOf } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import { type MessageSender, responseSender } from './message-sender.ts';
 
@@ -44,7 +44,7 @@ export class DuplexHandler implements DuplexCall<any, any>, LongStream, QueuedCa
     this.#handle = handle;
     this.#call = call;
     this.#incoming = new GrpcJsCall(call);
-    this.#sender = responseSender(parts, call, () => this.#listener?.drained());
+    this.#sender = responseSender(parts, new GrpcJsSink(call), () => this.#listener?.drained());
     this.method = method.name;
     this.arrivedMs = parts.clock.monotonicMs();
   }

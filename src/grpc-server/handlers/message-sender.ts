@@ -1,5 +1,5 @@
 /**
- * Queues streamed responses and passes them to grpc-js one at a time.
+ * Queues streamed responses and passes them to the transport one at a time.
  *
  * grpc-js ends a call on its own at the client's deadline or on a malformed request. It then writes its buffered messages to the
  * ended stream, which destroys the stream before the client gets a status. To prevent this, messages are passed to grpc-js only
@@ -7,16 +7,8 @@
  */
 
 import type { StatusObject } from '@grpc/grpc-js';
-import type { CallStream } from '../incoming-call.ts';
-import { streamOf } from '../transports/grpc-js-call.ts';
+import type { CallStream, MessageSink } from '../incoming-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
-
-export interface MessageSink {
-  readonly cancelled: boolean;
-  write(message: Uint8Array, written: (error?: Error | null) => void): boolean;
-  end(): void;
-  emit(event: 'error', status: StatusObject): boolean;
-}
 
 export interface MessageSenderDependencies {
   /** Returns true once grpc-js has ended the call on its own. */
@@ -113,7 +105,7 @@ export class MessageSender {
       this.#closed = true;
       if (this.#sink.cancelled) return;
       if (status === undefined) this.#sink.end();
-      else this.#sink.emit('error', status);
+      else this.#sink.fail(status);
     } else if (this.#full) {
       this.#full = false;
       this.#dependencies.drained();
@@ -121,13 +113,13 @@ export class MessageSender {
   }
 }
 
-/** Creates the sender for a grpc-js call, and charges its unread responses to admission control. */
+/** Creates the sender for a call, and charges its unread responses to admission control. */
 export function responseSender(
   { clock, admission, untaken }: HandlerParts,
   call: MessageSink,
   drained: () => void,
 ): MessageSender {
-  const stream = streamOf(call);
+  const { stream } = call;
   const response: { sinceMs: number; readonly stream: CallStream } = { sinceMs: 0, stream };
   let held = 0;
   return new MessageSender(call, {

@@ -1,6 +1,5 @@
 /** Handles one server-streaming call, such as a batch or a watch. */
 
-import type { ServerWritableStream } from '@grpc/grpc-js';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Failure } from '../../core/coordinator/failure.ts';
 import type { Caller } from '../../core/tls/caller.ts';
@@ -8,10 +7,9 @@ import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
 import { addressAt, rejectionOf, rightsOf } from '../caller-access.ts';
-import type { PresentedCredentials } from '../incoming-call.ts';
+import type { IncomingStreamCall, PresentedCredentials } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
 import type { StreamingCall } from '../service.ts';
-import { GrpcJsCall, requestReceived } from '../transports/grpc-js-call.ts';
 import type { HandlerParts } from './handler-parts.ts';
 import { type MessageSender, responseSender } from './message-sender.ts';
 
@@ -27,8 +25,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   readonly #parts: HandlerParts;
   readonly #method: Method;
   readonly #handle: (request: Q, call: StreamingCall<A>) => Promise<void>;
-  readonly #call: ServerWritableStream<Buffer, Buffer>;
-  readonly #incoming: GrpcJsCall;
+  readonly #incoming: IncomingStreamCall;
   readonly #sender: MessageSender;
   /** Resolves when backpressure ends. All senders on the call share this promise. */
   #room: Promise<void> | undefined;
@@ -43,26 +40,24 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     parts: HandlerParts,
     method: Method,
     handle: (request: Q, call: StreamingCall<A>) => Promise<void>,
-    call: ServerWritableStream<Buffer, Buffer>,
+    call: IncomingStreamCall,
   ) {
     this.#parts = parts;
     this.#method = method;
     this.#handle = handle;
-    this.#call = call;
-    this.#incoming = new GrpcJsCall(call);
+    this.#incoming = call;
     this.#sender = responseSender(parts, call, () => this.#makeRoom());
     this.method = method.name;
     this.arrivedMs = parts.clock.monotonicMs();
     this.requestBytes = call.request.length;
-    requestReceived(call);
-    call.once('cancelled', () => {
+    call.onceOver(() => {
       this.#sender.close();
       this.#over();
     });
   }
 
   get cancelled(): boolean {
-    return this.#call.cancelled || this.#stopped;
+    return this.#incoming.cancelled || this.#stopped;
   }
 
   /** Ends a watch. The client can resume it on another connection or node. */
@@ -72,7 +67,9 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
 
   #stop(failure: Failure): void {
     this.#stopped = true;
-    this.#sender.end(this.#parts.failures.refuse(this.#method, failure, this.#incoming, this.#call.request));
+    this.#sender.end(
+      this.#parts.failures.refuse(this.#method, failure, this.#incoming, this.#incoming.request),
+    );
     this.#over();
   }
 
@@ -134,31 +131,31 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   }
 
   rejectLate(): void {
-    const call = this.#call;
+    const call = this.#incoming;
     if (call.cancelled) return;
-    call.emit('error', this.#parts.failures.rejectLate(this.#method, this.#incoming, call.request));
+    call.fail(this.#parts.failures.rejectLate(this.#method, call, call.request));
   }
 
   begin(): void {
-    const call = this.#call;
+    const call = this.#incoming;
     if (call.cancelled) return;
     const { admission, rules, failures } = this.#parts;
     const method = this.#method;
     const { rights } = this;
     const rejection = rules.refusal(method, this.#incoming, rights);
     if (rejection !== undefined) {
-      call.emit('error', failures.refuse(method, rejection, this.#incoming, call.request));
+      call.fail(failures.refuse(method, rejection, call, call.request));
       return;
     }
     const bytes = this.requestBytes;
     const isCounted = !method.alwaysOn && !method.watches;
     if (isCounted && !admission.enter(bytes)) {
-      call.emit('error', failures.refuse(method, failures.full(), this.#incoming, call.request));
+      call.fail(failures.refuse(method, failures.full(), call, call.request));
       return;
     }
     const tooMany = method.watches ? rules.openWatch(this) : undefined;
     if (tooMany !== undefined) {
-      call.emit('error', failures.refuse(method, failures.overloaded(tooMany), this.#incoming, call.request));
+      call.fail(failures.refuse(method, failures.overloaded(tooMany), call, call.request));
       return;
     }
     const leave = (): void => {
@@ -173,7 +170,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     const problem = isFailure(request) ? request : permitted();
     if (problem !== undefined) {
       leave();
-      call.emit('error', failures.refuse(method, problem, this.#incoming, call.request));
+      call.fail(failures.refuse(method, problem, call, call.request));
       return;
     }
     if (method.watches) this.#permitted = permitted;
@@ -184,7 +181,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
       },
       (error: unknown) => {
         leave();
-        this.#sender.end(failures.failed(method, error, this.#incoming, call.request));
+        this.#sender.end(failures.failed(method, error, call, call.request));
       },
     );
   }

@@ -1,8 +1,17 @@
-import type { Metadata, ServerUnaryCall, StatusObject, sendUnaryData } from '@grpc/grpc-js';
+import type {
+  Metadata,
+  ServerDuplexStream,
+  ServerUnaryCall,
+  ServerWritableStream,
+  StatusObject,
+  sendUnaryData,
+} from '@grpc/grpc-js';
 import {
   type CallStream,
   type IncomingCall,
+  type IncomingStreamCall,
   type IncomingUnaryCall,
+  type MessageSink,
   nobody,
   type PresentedCredentials,
   previousAttemptsHeader,
@@ -87,6 +96,51 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
 
   fail(status: StatusObject): void {
     this.#callback(status);
+  }
+}
+
+type WritableCall = ServerWritableStream<Buffer, Buffer> | ServerDuplexStream<Buffer, Buffer>;
+
+export class GrpcJsSink extends GrpcJsCall implements MessageSink {
+  readonly #call: WritableCall;
+
+  constructor(call: WritableCall) {
+    super(call);
+    this.#call = call;
+  }
+
+  get cancelled(): boolean {
+    return this.#call.cancelled;
+  }
+
+  get stream(): CallStream {
+    return streamOf(this.#call);
+  }
+
+  onceOver(listener: () => void): void {
+    this.#call.once('cancelled', listener);
+  }
+
+  write(message: Uint8Array, written: () => void): void {
+    this.#call.write(message as Buffer, written);
+  }
+
+  end(): void {
+    this.#call.end();
+  }
+
+  fail(status: StatusObject): void {
+    this.#call.emit('error', status);
+  }
+}
+
+export class GrpcJsStreamCall extends GrpcJsSink implements IncomingStreamCall {
+  readonly request: Buffer;
+
+  constructor(call: ServerWritableStream<Buffer, Buffer>) {
+    super(call);
+    this.request = call.request;
+    requestReceived(call);
   }
 }
 

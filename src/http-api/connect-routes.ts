@@ -1,0 +1,137 @@
+/**
+ * Serves the unary and server-streaming RPCs of `kindred.v1` over Connect and gRPC-Web. Binary messages pass through without being
+ * decoded. The library's own request handler isn't used, because its errors for malformed requests can't carry a write outcome.
+ */
+
+import type { IncomingHttpHeaders } from 'node:http';
+import { type DescMethod, fromBinary, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
+import { compressedFlag, encodeEnvelope } from '@connectrpc/connect/protocol';
+import { prefixBytes } from '../grpc/framing.ts';
+import { timeoutMsOf } from '../grpc-server/grpc-protocol.ts';
+import { compressedBody } from './body-reader.ts';
+import { boundedJsonText } from './bounded-json.ts';
+import { endCall, type Protocol, protocolOf, registry, startEnvelopes } from './connect-protocols.ts';
+import type { Exchange } from './exchange.ts';
+import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
+
+export const connectPrefix = '/kindred.v1.';
+
+const methods: ReadonlyMap<string, DescMethod> = new Map(
+  [...registry]
+    .flatMap((type) => (type.kind === 'service' ? type.methods : []))
+    .map((method) => [`/${method.parent.typeName}/${method.name}`, method]),
+);
+
+/** JSON may be this many times larger than the message limit, because it encodes bytes in base64 and spells out field names. */
+const jsonGrowth = 1.5;
+
+export async function serveConnect(exchange: Exchange, messageBytesMax: number): Promise<void> {
+  const { request, response, context } = exchange;
+  const [path = ''] = (request.url ?? '').split('?', 1);
+  const protocol = protocolOf(request);
+  if (protocol === undefined) {
+    if (request.method !== 'POST') response.setHeader('Allow', 'POST');
+    const problem =
+      'call an RPC with POST and the content type of Connect or gRPC-Web, such as application/json';
+    sendProblem(response, new Rejection(request.method === 'POST' ? 415 : 405, problem));
+    return;
+  }
+  let method: DescMethod;
+  let message: Buffer;
+  try {
+    method = methodAt(path, protocol);
+    exchange.timeoutMs = timeoutOf(request.headers, protocol);
+    const body = await exchange.body(
+      protocol.isBinary ? messageBytesMax + prefixBytes : Math.ceil(messageBytesMax * jsonGrowth),
+    );
+    message = protocol.kind === 'connect-unary' ? body : openEnvelope(body);
+    if (!protocol.isBinary) message = binaryOf(method, message);
+  } catch (error) {
+    endCall(response, protocol, context.transport.rejected(path, rpcErrorOf(error, exchange)));
+    return;
+  }
+  const encode = (bytes: Uint8Array): Uint8Array =>
+    protocol.isBinary ? bytes : Buffer.from(toJsonString(method.output, fromBinary(method.output, bytes)));
+  try {
+    if (protocol.kind === 'connect-unary') {
+      const body = encode(await context.transport.unary(path, message, exchange));
+      response
+        .writeHead(200, { 'Content-Type': protocol.contentType, 'Content-Length': body.length })
+        .end(body);
+      return;
+    }
+    const messages =
+      method.methodKind === 'unary'
+        ? [await context.transport.unary(path, message, exchange)]
+        : context.transport.stream(path, message, exchange);
+    for await (const bytes of messages) {
+      startEnvelopes(response, protocol);
+      await exchange.write(encodeEnvelope(0, encode(bytes)));
+    }
+    endCall(response, protocol, undefined);
+  } catch (error) {
+    endCall(response, protocol, rpcErrorOf(error, exchange));
+  }
+}
+
+function methodAt(path: string, { kind }: Protocol): DescMethod {
+  const method = methods.get(path);
+  if (method === undefined) throw new Rejection(501, `there is no RPC at ${path}`);
+  const { name, methodKind } = method;
+  if (methodKind !== 'unary' && methodKind !== 'server_streaming') {
+    throw new Rejection(
+      501,
+      `${name} streams its requests, so it is available over gRPC only. Call it on the client port`,
+    );
+  }
+  if (kind === 'connect-unary' && methodKind !== 'unary') {
+    throw new Rejection(
+      415,
+      `${name} streams its responses: use a Connect client, or the content type application/connect+json`,
+    );
+  }
+  if (kind === 'connect-stream' && methodKind === 'unary') {
+    throw new Rejection(
+      415,
+      `${name} is a unary RPC: use the content type application/json or application/proto`,
+    );
+  }
+  return method;
+}
+
+function timeoutOf(headers: IncomingHttpHeaders, { kind }: Protocol): number {
+  const name = kind === 'grpc-web' ? 'grpc-timeout' : 'connect-timeout-ms';
+  const text = headers[name] as string | undefined;
+  if (text === undefined) return Number.POSITIVE_INFINITY;
+  const timeoutMs = kind === 'grpc-web' ? timeoutMsOf(text) : Number(/^\d{1,10}$/.exec(text)?.[0]);
+  if (timeoutMs !== undefined && !Number.isNaN(timeoutMs)) return timeoutMs;
+  throw new Rejection(
+    400,
+    `invalid ${name} header: use a value such as ${kind === 'grpc-web' ? '500m' : '500'}`,
+    name,
+  );
+}
+
+/** Returns the message in a body that must consist of exactly one envelope. */
+function openEnvelope(body: Buffer): Buffer {
+  if (body[0] === compressedFlag) throw compressedBody();
+  if (body.length >= prefixBytes && body[0] === 0 && body.readUInt32BE(1) === body.length - prefixBytes) {
+    return body.subarray(prefixBytes);
+  }
+  throw new Rejection(
+    400,
+    'the request body must contain exactly one message, preceded by a zero byte and its 4-byte length',
+    'body',
+  );
+}
+
+/** Unknown fields are errors, because ignoring a misspelled condition or consistency level would change the meaning of a write. */
+function binaryOf({ input }: DescMethod, json: Buffer): Buffer {
+  const text = boundedJsonText(json);
+  try {
+    const bytes = toBinary(input, fromJsonString(input, text));
+    return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  } catch (error) {
+    throw new Rejection(400, (error as Error).message, 'body');
+  }
+}

@@ -1,0 +1,109 @@
+/**
+ * Limits the connections of the HTTP port while the API is enabled. A connection takes one of the API's slots with its first API
+ * request. The port has room for more connections than that, so health checks and scrapes can always connect.
+ */
+
+import { type Server, STATUS_CODES } from 'node:http';
+import type { Socket } from 'node:net';
+import type { PresentedCredentials } from '../grpc-server/incoming-call.ts';
+import { httpConnectionsMax } from '../observe/http.ts';
+import { problemOf, Rejection } from './problem.ts';
+
+export interface Connection {
+  readonly socket: Socket;
+  /** The credentials of the latest request. Later requests with the same credentials reuse its rights. */
+  shown: PresentedCredentials;
+  /** The number of requests whose responses are unfinished. It exceeds 1 only if the client pipelines requests. */
+  requests: number;
+}
+
+export interface ConnectionsOptions {
+  readonly connectionsMax: number;
+  /** How long a response may wait for a client that reads nothing. */
+  readonly stalledMsMax: number;
+}
+
+export class Connections {
+  readonly #options: ConnectionsOptions;
+  readonly #api = new Map<Socket, Connection>();
+  /** The connections without a slot, oldest first. */
+  readonly #others = new Set<Socket>();
+
+  constructor(options: ConnectionsOptions) {
+    this.#options = options;
+  }
+
+  attach(server: Server): void {
+    server.on('connection', (socket: Socket) => this.#add(socket));
+    server.setTimeout(this.#options.stalledMsMax, (socket: Socket) => {
+      // A stream that has nothing to send may stay silent indefinitely.
+      if (socket.writableLength > 0 || !this.#isBusy(socket)) socket.destroy();
+    });
+    server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
+      // If a request is in progress, the client would mistake this error for the outcome of that request.
+      if (socket.writable && !this.#isBusy(socket)) socket.write(malformedResponse(error.code));
+      socket.destroy();
+    });
+  }
+
+  /** Returns undefined if the connection has no slot and none is free. */
+  claim(socket: Socket): Connection | undefined {
+    let connection = this.#api.get(socket);
+    if (
+      connection === undefined &&
+      this.#api.size < this.#options.connectionsMax &&
+      this.#others.delete(socket)
+    ) {
+      connection = { socket, shown: { authorization: undefined }, requests: 0 };
+      this.#api.set(socket, connection);
+    }
+    return connection;
+  }
+
+  #isBusy(socket: Socket): boolean {
+    return (this.#api.get(socket)?.requests ?? 0) > 0;
+  }
+
+  #add(socket: Socket): void {
+    const [oldest] = this.#others;
+    if (
+      oldest !== undefined &&
+      this.#api.size + this.#others.size >= this.#options.connectionsMax + httpConnectionsMax
+    ) {
+      this.#others.delete(oldest);
+      oldest.destroy();
+    }
+    this.#others.add(socket);
+    socket.once('close', () => {
+      this.#others.delete(socket);
+      this.#api.delete(socket);
+    });
+  }
+}
+
+/** Returns the raw response to a request that node:http could not parse. */
+function malformedResponse(code: string | undefined): string {
+  const { status, headers, document } = problemOf(malformedRequest(code), 'GET');
+  const body = `${JSON.stringify(document)}\n`;
+  const fields = Object.entries({
+    ...headers,
+    'Content-Length': Buffer.byteLength(body),
+    Connection: 'close',
+  });
+  const lines = fields.map(([name, value]) => `${name}: ${value}\r\n`);
+  return `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join('')}\r\n${body}`;
+}
+
+function malformedRequest(code: string | undefined): Rejection {
+  if (code === 'ERR_HTTP_REQUEST_TIMEOUT') return new Rejection(408, 'the request did not arrive in time');
+  if (code === 'HPE_HEADER_OVERFLOW') {
+    return new Rejection(
+      431,
+      'the URL and headers are too large. Send a smaller token or fewer headers, or raise limits.header_bytes_max',
+    );
+  }
+  return new Rejection(
+    400,
+    `the request is not valid HTTP/1.1 (${code}). gRPC clients must use the client port`,
+  );
+}

@@ -1,0 +1,123 @@
+/** One HTTP request and its response, as the in-process transport sees them. */
+
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Env } from '../env/env.ts';
+import {
+  type CallStream,
+  type PresentedCredentials,
+  previousAttemptsHeader,
+} from '../grpc-server/incoming-call.ts';
+import type { CallOrigin, InProcessTransport } from '../grpc-server/transports/in-process.ts';
+import type { BodyReader } from './body-reader.ts';
+import type { Connection } from './connections.ts';
+
+/** The objects that all exchanges of a node share. */
+export interface ExchangeContext {
+  readonly env: Env;
+  readonly transport: Pick<InProcessTransport, keyof InProcessTransport>;
+  readonly bodies: BodyReader;
+}
+
+const exchangeMark = Symbol('exchange');
+type Marked = IncomingMessage & { [exchangeMark]?: Exchange };
+
+/** Returns the exchange of a request that was passed through a router. */
+export function exchangeOf(request: IncomingMessage): Exchange {
+  return (request as Marked)[exchangeMark] as Exchange;
+}
+
+export class Exchange implements CallOrigin, CallStream {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  readonly connection: Connection;
+  readonly context: ExchangeContext;
+  /** The client's timeout, measured from the arrival of the request. Set it before making a call. */
+  timeoutMs: number = Number.POSITIVE_INFINITY;
+  isOver = false;
+  readonly #arrivedEpochMs: number;
+  readonly #listeners: (() => void)[] = [];
+
+  constructor(
+    context: ExchangeContext,
+    connection: Connection,
+    request: IncomingMessage,
+    response: ServerResponse,
+  ) {
+    this.context = context;
+    this.connection = connection;
+    this.request = request;
+    this.response = response;
+    this.#arrivedEpochMs = context.env.clock.wallMicros() / 1000;
+    (request as Marked)[exchangeMark] = this;
+  }
+
+  get shown(): PresentedCredentials {
+    const { authorization } = this.request.headers;
+    if (this.connection.shown.authorization !== authorization) this.connection.shown = { authorization };
+    return this.connection.shown;
+  }
+
+  get traceparent(): string | undefined {
+    return this.request.headers.traceparent as string | undefined;
+  }
+
+  get tracestate(): string | undefined {
+    return this.request.headers.tracestate as string | undefined;
+  }
+
+  get stream(): CallStream {
+    return this;
+  }
+
+  get writableEnded(): boolean {
+    return this.isOver;
+  }
+
+  /** Aborts the response. HTTP/1.1 can do that only by closing the connection. */
+  close(): void {
+    this.connection.socket.destroy();
+  }
+
+  headerBytes(): number {
+    let bytes = 0;
+    for (const text of this.request.rawHeaders) bytes += text.length;
+    return bytes;
+  }
+
+  isRetry(): boolean {
+    return Number(this.request.headers[previousAttemptsHeader]) > 0;
+  }
+
+  deadlineEpochMs(): number {
+    return this.#arrivedEpochMs + this.timeoutMs;
+  }
+
+  onceOver(listener: () => void): void {
+    if (this.isOver) listener();
+    else this.#listeners.push(listener);
+  }
+
+  /** Called once, when the response has been sent or the connection has closed. */
+  finish(): void {
+    this.isOver = true;
+    for (const listener of this.#listeners) listener();
+  }
+
+  /** Reads the whole body. Rejects with RpcError if it is too large, too slow or compressed, or if the node has no room for it. */
+  body(bytesMax?: number): Promise<Buffer> {
+    return this.context.bodies.read(this, bytesMax);
+  }
+
+  /** Writes part of a streamed response. Under backpressure, returns a promise that resolves when the next part may be written. */
+  write(chunk: Uint8Array | string): Promise<void> | undefined {
+    const { response } = this;
+    if (this.isOver || response.write(chunk)) return undefined;
+    return new Promise((resolve) => {
+      const resume = (): void => {
+        response.off('drain', resume).off('close', resume);
+        resolve();
+      };
+      response.on('drain', resume).on('close', resume);
+    });
+  }
+}

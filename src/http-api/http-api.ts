@@ -1,0 +1,189 @@
+/**
+ * The HTTP API and the console. This file applies the checks that all requests share, and then dispatches by path. It makes no
+ * decisions about data: every operation runs as an RPC through the in-process transport.
+ */
+
+import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
+import type { Config } from '../config/config.ts';
+import { grouped } from '../core/coordinator/failure.ts';
+import type { Env } from '../env/env.ts';
+import type { InProcessTransport } from '../grpc-server/transports/in-process.ts';
+import { type HttpApplication, httpConnectionsMax, type Readiness, type Stranger } from '../observe/http.ts';
+import type { Logger } from '../observe/log.ts';
+import { BodyReader, type BodyReaderDependencies } from './body-reader.ts';
+import { BrowserGuard, servePreflight } from './browser-guard.ts';
+import { endCall, protocolOf } from './connect-protocols.ts';
+import { connectPrefix, serveConnect } from './connect-routes.ts';
+import { type Connection, Connections } from './connections.ts';
+import { ConsoleFiles, isConsoleUrl } from './console-files.ts';
+import { Exchange, type ExchangeContext } from './exchange.ts';
+import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
+
+export interface HttpApiDependencies extends BodyReaderDependencies {
+  readonly log: Logger;
+  readonly readiness: () => Readiness;
+  /** Returns the node's host names, including those in its current certificate. */
+  readonly ownNames: () => readonly string[];
+}
+
+/** The allowance for the URL, in addition to the limit on headers. */
+const urlBytesMax = 16 * 1024;
+/** The time limit for the headers of a request. */
+const headersMsMax = 5_000;
+/** This exceeds the 60 seconds that most proxies keep an idle connection, so that they don't reuse one that is being closed. */
+const idleMsMax = 65_000;
+/** The grace period for in-flight responses when the node stops. */
+const goodbyeMs = 1_000;
+const pipelinedRequestsMax = 16;
+
+export class HttpApi implements HttpApplication {
+  readonly serverOptions: ServerOptions;
+  readonly connectionsMax: number;
+  readonly #config: Config;
+  readonly #env: Env;
+  readonly #guard: BrowserGuard;
+  readonly #connections: Connections;
+  readonly #console: ConsoleFiles | undefined;
+  #context: ExchangeContext;
+  #exchanges = 0;
+  #isDraining = false;
+  #onIdle: (() => void) | undefined;
+
+  constructor(dependencies: HttpApiDependencies, config: Config) {
+    const { http, limits, timeouts } = config;
+    this.#config = config;
+    this.#env = dependencies.env;
+    this.#guard = new BrowserGuard({
+      hosts: () => [...dependencies.ownNames(), ...http.allowedHosts],
+      origins: http.allowedOrigins,
+    });
+    this.#connections = new Connections({
+      connectionsMax: http.connectionsMax,
+      stalledMsMax: timeouts.requestMsMax,
+    });
+    this.#console = http.console ? new ConsoleFiles() : undefined;
+    const bodies = new BodyReader(dependencies, { ...limits, bodyMsMax: http.bodyMsMax });
+    this.#context = { env: this.#env, bodies, transport: startingTransport(dependencies) };
+    // This is only a backstop. `Connections` and the TLS gate each evict their oldest connections before the port is full.
+    this.connectionsMax = 2 * (http.connectionsMax + httpConnectionsMax);
+    this.serverOptions = {
+      maxHeaderSize: limits.headerBytesMax + urlBytesMax,
+      headersTimeout: headersMsMax,
+      // `BodyReader` times out first. This limit applies to a body that is being discarded.
+      requestTimeout: 2 * headersMsMax + http.bodyMsMax,
+      keepAliveTimeout: idleMsMax,
+    };
+  }
+
+  attach(server: Server): void {
+    this.#connections.attach(server);
+  }
+
+  /** Starts serving calls. Until then, they fail with 503. */
+  open(transport: InProcessTransport): void {
+    this.#context = { ...this.#context, transport };
+  }
+
+  /** Closes each connection after its next response, so that clients reconnect to another node. */
+  startDraining(): void {
+    this.#isDraining = true;
+  }
+
+  /** Resolves when all responses have been sent, or after a short grace period. */
+  flush(): Promise<void> {
+    if (this.#exchanges === 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      const bound = this.#env.timers.after(goodbyeMs, resolve);
+      this.#onIdle = () => {
+        bound.cancel();
+        resolve();
+      };
+    });
+  }
+
+  serve(request: IncomingMessage, response: ServerResponse, stranger: Stranger | undefined): void {
+    response.setHeader('X-Content-Type-Options', 'nosniff');
+    const isStatic = isConsoleUrl(request.url ?? '');
+    const foreign = this.#guard.checkHost(request) ?? (isStatic ? undefined : this.#guard.checkOrigin(request, response));
+    if (foreign === undefined && servePreflight(request, response)) return;
+    // The console's files need no client certificate. They do need TLS, or the console would send its token in plaintext.
+    const connection = foreign ?? this.#admit(response, isStatic && 'encrypted' in request.socket ? undefined : stranger);
+    if (connection instanceof Rejection) reject(response, connection);
+    else if (isStatic) this.#serveConsole(request, response);
+    else {
+      connection.requests++;
+      // A pipelined request waits until its response owns the socket. This keeps writes in order, and only then does node:http
+      // report a closed connection to the response.
+      if (response.socket !== null) this.#dispatch(connection, request, response);
+      else response.once('socket', () => queueMicrotask(() => this.#dispatch(connection, request, response)));
+    }
+  }
+
+  #admit(response: ServerResponse, stranger: Stranger | undefined): Connection | Rejection {
+    if (stranger !== undefined) {
+      stranger.report?.();
+      return new Rejection(401, stranger.problem);
+    }
+    const connection = this.#connections.claim(response.req.socket);
+    if (connection !== undefined && connection.requests < pipelinedRequestsMax) return connection;
+    response.setHeader('Connection', 'close');
+    if (connection !== undefined) return new Rejection(429, `a connection may pipeline at most ${pipelinedRequestsMax} requests`);
+    const limit = grouped(this.#config.http.connectionsMax);
+    return new Rejection(429, `the node has reached its limit of ${limit} HTTP connections. Reuse connections, or raise http.connections_max`);
+  }
+
+  #serveConsole(request: IncomingMessage, response: ServerResponse): void {
+    if (this.#console !== undefined) this.#console.serve(request, response);
+    else
+      reject(response, new Rejection(404, 'the console is disabled. To enable it, set http.console to true'));
+  }
+
+  #dispatch(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
+    if (this.#isDraining) response.shouldKeepAlive = false;
+    const exchange = new Exchange(this.#context, connection, request, response);
+    this.#exchanges++;
+    response.on('close', () => {
+      connection.requests--;
+      exchange.finish();
+      if (--this.#exchanges === 0) this.#onIdle?.();
+    });
+    this.#route(exchange)?.catch((error: unknown) => sendProblem(response, rpcErrorOf(error, exchange)));
+  }
+
+  #route(exchange: Exchange): Promise<void> | undefined {
+    const { url = '' } = exchange.request;
+    if (url.startsWith(connectPrefix)) return serveConnect(exchange, this.#config.limits.messageBytesMax);
+    const problem =
+      'not found. Keys are under /v1/buckets/{bucket}/keys/, and RPCs are at /kindred.v1.{Service}/{Method}';
+    sendProblem(exchange.response, new Rejection(404, problem));
+    return undefined;
+  }
+}
+
+/** Stands in for the transport while the node starts, and rejects every call with the reason for the wait. */
+function startingTransport({ readiness, log }: HttpApiDependencies): ExchangeContext['transport'] {
+  const starting = (): Rejection => {
+    const state = readiness();
+    const reason = state.kind === 'ready' ? 'the node is starting' : state.reason;
+    return new Rejection(503, `${reason}; the request was not executed. Retry, or use another node`);
+  };
+  return {
+    unary: () => Promise.reject(starting()),
+    stream: () => {
+      throw starting();
+    },
+    rejected: (_path, error) => error,
+    reportIncident: (error) => {
+      const incident = 'http-startup';
+      log.error({ err: error, incident }, 'an HTTP request failed while the node was starting');
+      return incident;
+    },
+  };
+}
+
+/** Reports an error in the format that the client expects. */
+function reject(response: ServerResponse, error: Rejection): void {
+  const protocol = response.req.url?.startsWith(connectPrefix) ? protocolOf(response.req) : undefined;
+  if (protocol === undefined) sendProblem(response, error);
+  else endCall(response, protocol, error);
+}
