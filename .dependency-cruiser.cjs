@@ -3,7 +3,7 @@
  *
  *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
  *
- * Only `api` and `node` may import `grpc-server`. Every shell folder may import `config`, `observe` and `layout`. The ports may
+ * Only `api`, `http-api` and `node` may import `grpc-server`. Every shell folder may import `config`, `observe` and `layout`. The ports may
  * also import `grpc`, `http2` and `tls`.
  *
  * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser has
@@ -109,6 +109,20 @@ module.exports = {
       to: outside('grpc-server|grpc|http2|tls|gen|config|observe|env|core'),
     },
     {
+      name: 'http-api-only-translates',
+      severity: 'error',
+      comment: 'http-api only translates HTTP requests: call an RPC through rpc.ts instead of importing a service',
+      from: sources('^src/http-api/'),
+      to: outside('http-api|grpc-server|grpc|gen|config|observe|env|core'),
+    },
+    {
+      name: 'http-api-loads-on-demand',
+      severity: 'error',
+      comment: 'a node must not load the HTTP libraries unless http.api is on: use import() or import only types',
+      from: { path: '^src/', pathNot: '^src/(http-api|cli/dev)/|[.]test[.]ts$' },
+      to: { path: '^src/http-api/', dependencyTypesNot: ['dynamic-import', 'type-only'] },
+    },
+    {
       name: 'peer-link-stands-on-env',
       severity: 'error',
       comment:
@@ -120,7 +134,7 @@ module.exports = {
       name: 'only-api-and-node-know-the-grpc-server',
       severity: 'error',
       comment: 'api converts client messages to internal types: pass those types on, not the messages',
-      from: { path: '^src/', pathNot: '^src/(grpc-server|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
+      from: { path: '^src/', pathNot: '^src/(grpc-server|http-api|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
       to: { path: '^src/grpc-server/' },
     },
     {

@@ -71,7 +71,13 @@ export class BodyReader {
         const needed = size + chunk.length;
         if (needed > bytesMax) stop(oversizedBody(bytesMax));
         else if (needed <= buffer.length) chunk.copy(buffer, size);
-        else if (!grow(chunk)) stop(new Rejection(429, 'the node is overloaded with uploads; the request was not executed. Retry, or use another node'));
+        else if (!grow(chunk))
+          stop(
+            new Rejection(
+              429,
+              'the node is overloaded with uploads; the request was not executed. Retry, or use another node',
+            ),
+          );
         size = needed;
       };
       const { bodyMsMax } = this.#options;

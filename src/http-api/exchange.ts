@@ -58,11 +58,11 @@ export class Exchange implements CallOrigin, CallStream {
   }
 
   get traceparent(): string | undefined {
-    return this.request.headers.traceparent as string | undefined;
+    return this.request.headers['traceparent'] as string | undefined;
   }
 
   get tracestate(): string | undefined {
-    return this.request.headers.tracestate as string | undefined;
+    return this.request.headers['tracestate'] as string | undefined;
   }
 
   get stream(): CallStream {

@@ -104,10 +104,12 @@ export class HttpApi implements HttpApplication {
   serve(request: IncomingMessage, response: ServerResponse, stranger: Stranger | undefined): void {
     response.setHeader('X-Content-Type-Options', 'nosniff');
     const isStatic = isConsoleUrl(request.url ?? '');
-    const foreign = this.#guard.checkHost(request) ?? (isStatic ? undefined : this.#guard.checkOrigin(request, response));
+    const foreign =
+      this.#guard.checkHost(request) ?? (isStatic ? undefined : this.#guard.checkOrigin(request, response));
     if (foreign === undefined && servePreflight(request, response)) return;
     // The console's files need no client certificate. They do need TLS, or the console would send its token in plaintext.
-    const connection = foreign ?? this.#admit(response, isStatic && 'encrypted' in request.socket ? undefined : stranger);
+    const connection =
+      foreign ?? this.#admit(response, isStatic && 'encrypted' in request.socket ? undefined : stranger);
     if (connection instanceof Rejection) reject(response, connection);
     else if (isStatic) this.#serveConsole(request, response);
     else {
@@ -127,9 +129,13 @@ export class HttpApi implements HttpApplication {
     const connection = this.#connections.claim(response.req.socket);
     if (connection !== undefined && connection.requests < pipelinedRequestsMax) return connection;
     response.setHeader('Connection', 'close');
-    if (connection !== undefined) return new Rejection(429, `a connection may pipeline at most ${pipelinedRequestsMax} requests`);
+    if (connection !== undefined)
+      return new Rejection(429, `a connection may pipeline at most ${pipelinedRequestsMax} requests`);
     const limit = grouped(this.#config.http.connectionsMax);
-    return new Rejection(429, `the node has reached its limit of ${limit} HTTP connections. Reuse connections, or raise http.connections_max`);
+    return new Rejection(
+      429,
+      `the node has reached its limit of ${limit} HTTP connections. Reuse connections, or raise http.connections_max`,
+    );
   }
 
   #serveConsole(request: IncomingMessage, response: ServerResponse): void {
