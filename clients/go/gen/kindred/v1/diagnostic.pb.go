@@ -164,7 +164,13 @@ type ReplicaView struct {
 	Error *ItemStatus `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
 	// Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
 	// other replicas.
-	Damaged       bool `protobuf:"varint,9,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	Damaged bool `protobuf:"varint,9,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	// The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+	// ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+	ReplicaId *uint64 `protobuf:"fixed64,10,opt,name=replica_id,json=replicaId,proto3,oneof" json:"replica_id,omitempty"`
+	// The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+	// compacted, and covers all writes of its replica up to and including its epoch.
+	Clock         *VectorClock `protobuf:"bytes,11,opt,name=clock,proto3,oneof" json:"clock,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +259,20 @@ func (x *ReplicaView) GetDamaged() bool {
 		return x.Damaged
 	}
 	return false
+}
+
+func (x *ReplicaView) GetReplicaId() uint64 {
+	if x != nil && x.ReplicaId != nil {
+		return *x.ReplicaId
+	}
+	return 0
+}
+
+func (x *ReplicaView) GetClock() *VectorClock {
+	if x != nil {
+		return x.Clock
+	}
+	return nil
 }
 
 // A request for the status of the responding node.
@@ -1336,7 +1356,7 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\x12InspectKeyResponse\x123\n" +
 	"\breplicas\x18\x01 \x03(\v2\x17.kindred.v1.ReplicaViewR\breplicas\x12+\n" +
 	"\x06merged\x18\x02 \x03(\v2\x13.kindred.v1.VersionR\x06merged\x12 \n" +
-	"\vexplanation\x18\x03 \x01(\tR\vexplanation\"\xbb\x02\n" +
+	"\vexplanation\x18\x03 \x01(\tR\vexplanation\"\xac\x03\n" +
 	"\vReplicaView\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04home\x18\x02 \x01(\bR\x04home\x12+\n" +
@@ -1345,7 +1365,13 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\fcontext_text\x18\x05 \x01(\tR\vcontextText\x12!\n" +
 	"\fstored_bytes\x18\x06 \x01(\x04R\vstoredBytes\x12,\n" +
 	"\x05error\x18\b \x01(\v2\x16.kindred.v1.ItemStatusR\x05error\x12\x18\n" +
-	"\adamaged\x18\t \x01(\bR\adamagedJ\x04\b\a\x10\bR\rpending_hints\"%\n" +
+	"\adamaged\x18\t \x01(\bR\adamaged\x12\"\n" +
+	"\n" +
+	"replica_id\x18\n" +
+	" \x01(\x06H\x00R\treplicaId\x88\x01\x01\x122\n" +
+	"\x05clock\x18\v \x01(\v2\x17.kindred.v1.VectorClockH\x01R\x05clock\x88\x01\x01B\r\n" +
+	"\v_replica_idB\b\n" +
+	"\x06_clockJ\x04\b\a\x10\bR\rpending_hints\"%\n" +
 	"\x14GetNodeStatusRequestJ\x04\b\x01\x10\x02R\anode_id\"\xd7\x01\n" +
 	"\x15GetNodeStatusResponse\x12$\n" +
 	"\x04node\x18\x01 \x01(\v2\x10.kindred.v1.NodeR\x04node\x12E\n" +
@@ -1477,9 +1503,10 @@ var file_kindred_v1_diagnostic_proto_goTypes = []any{
 	(*Version)(nil),                   // 21: kindred.v1.Version
 	(NodeState)(0),                    // 22: kindred.v1.NodeState
 	(*ItemStatus)(nil),                // 23: kindred.v1.ItemStatus
-	(*Node)(nil),                      // 24: kindred.v1.Node
-	(*timestamppb.Timestamp)(nil),     // 25: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 26: google.protobuf.Duration
+	(*VectorClock)(nil),               // 24: kindred.v1.VectorClock
+	(*Node)(nil),                      // 25: kindred.v1.Node
+	(*timestamppb.Timestamp)(nil),     // 26: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 27: google.protobuf.Duration
 }
 var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
 	20, // 0: kindred.v1.InspectKeyRequest.key:type_name -> kindred.v1.Key
@@ -1488,42 +1515,43 @@ var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
 	22, // 3: kindred.v1.ReplicaView.state:type_name -> kindred.v1.NodeState
 	21, // 4: kindred.v1.ReplicaView.versions:type_name -> kindred.v1.Version
 	23, // 5: kindred.v1.ReplicaView.error:type_name -> kindred.v1.ItemStatus
-	24, // 6: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
-	18, // 7: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
-	7,  // 8: kindred.v1.GetClusterHealthResponse.members:type_name -> kindred.v1.MemberHealth
-	23, // 9: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
-	25, // 10: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
-	26, // 11: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
-	19, // 12: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
-	8,  // 13: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
-	9,  // 14: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
-	10, // 15: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
-	11, // 16: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
-	13, // 17: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
-	22, // 18: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
-	26, // 19: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
-	26, // 20: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
-	26, // 21: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
-	14, // 22: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
-	14, // 23: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
-	15, // 24: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
-	20, // 25: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
-	26, // 26: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
-	0,  // 27: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
-	3,  // 28: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
-	5,  // 29: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
-	12, // 30: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
-	16, // 31: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
-	1,  // 32: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
-	4,  // 33: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
-	6,  // 34: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
-	13, // 35: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
-	17, // 36: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
-	32, // [32:37] is the sub-list for method output_type
-	27, // [27:32] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	24, // 6: kindred.v1.ReplicaView.clock:type_name -> kindred.v1.VectorClock
+	25, // 7: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
+	18, // 8: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
+	7,  // 9: kindred.v1.GetClusterHealthResponse.members:type_name -> kindred.v1.MemberHealth
+	23, // 10: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
+	26, // 11: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
+	27, // 12: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
+	19, // 13: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
+	8,  // 14: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
+	9,  // 15: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
+	10, // 16: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
+	11, // 17: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
+	13, // 18: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
+	22, // 19: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
+	27, // 20: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
+	27, // 21: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
+	27, // 22: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
+	14, // 23: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
+	14, // 24: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
+	15, // 25: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
+	20, // 26: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
+	27, // 27: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
+	0,  // 28: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
+	3,  // 29: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
+	5,  // 30: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
+	12, // 31: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
+	16, // 32: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
+	1,  // 33: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
+	4,  // 34: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
+	6,  // 35: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
+	13, // 36: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
+	17, // 37: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
+	33, // [33:38] is the sub-list for method output_type
+	28, // [28:33] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_diagnostic_proto_init() }
@@ -1533,6 +1561,7 @@ func file_kindred_v1_diagnostic_proto_init() {
 	}
 	file_kindred_v1_topology_proto_init()
 	file_kindred_v1_types_proto_init()
+	file_kindred_v1_diagnostic_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

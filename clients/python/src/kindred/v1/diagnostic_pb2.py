@@ -28,7 +28,7 @@ from kindred.v1 import topology_pb2 as kindred_dot_v1_dot_topology__pb2
 from kindred.v1 import types_pb2 as kindred_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bkindred/v1/diagnostic.proto\x12\nkindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19kindred/v1/topology.proto\x1a\x16kindred/v1/types.proto\"Y\n\x11InspectKeyRequest\x12!\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyR\x03key\x12!\n\x0cinclude_data\x18\x02 \x01(\x08R\x0bincludeData\"\x98\x01\n\x12InspectKeyResponse\x12\x33\n\x08replicas\x18\x01 \x03(\x0b\x32\x17.kindred.v1.ReplicaViewR\x08replicas\x12+\n\x06merged\x18\x02 \x03(\x0b\x32\x13.kindred.v1.VersionR\x06merged\x12 \n\x0b\x65xplanation\x18\x03 \x01(\tR\x0b\x65xplanation\"\xbb\x02\n\x0bReplicaView\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n\x04home\x18\x02 \x01(\x08R\x04home\x12+\n\x05state\x18\x03 \x01(\x0e\x32\x15.kindred.v1.NodeStateR\x05state\x12/\n\x08versions\x18\x04 \x03(\x0b\x32\x13.kindred.v1.VersionR\x08versions\x12!\n\x0c\x63ontext_text\x18\x05 \x01(\tR\x0b\x63ontextText\x12!\n\x0cstored_bytes\x18\x06 \x01(\x04R\x0bstoredBytes\x12,\n\x05\x65rror\x18\x08 \x01(\x0b\x32\x16.kindred.v1.ItemStatusR\x05\x65rror\x12\x18\n\x07\x64\x61maged\x18\t \x01(\x08R\x07\x64\x61magedJ\x04\x08\x07\x10\x08R\rpending_hints\"%\n\x14GetNodeStatusRequestJ\x04\x08\x01\x10\x02R\x07node_id\"\xd7\x01\n\x15GetNodeStatusResponse\x12$\n\x04node\x18\x01 \x01(\x0b\x32\x10.kindred.v1.NodeR\x04node\x12\x45\n\x06gauges\x18\x02 \x03(\x0b\x32-.kindred.v1.GetNodeStatusResponse.GaugesEntryR\x06gauges\x12\x16\n\x06\x61larms\x18\x03 \x03(\tR\x06\x61larms\x1a\x39\n\x0bGaugesEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x04R\x05value:\x02\x38\x01\"4\n\x17GetClusterHealthRequest\x12\x19\n\x08node_ids\x18\x01 \x03(\tR\x07nodeIds\"g\n\x18GetClusterHealthResponse\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12\x32\n\x07members\x18\x02 \x03(\x0b\x32\x18.kindred.v1.MemberHealthR\x07members\"\xaf\x05\n\x0cMemberHealth\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12,\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.kindred.v1.ItemStatusR\x05\x65rror\x12\x39\n\nstart_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstartTime\x12\x31\n\x06uptime\x18\x04 \x01(\x0b\x32\x19.google.protobuf.DurationR\x06uptime\x12<\n\x06gauges\x18\x05 \x03(\x0b\x32$.kindred.v1.MemberHealth.GaugesEntryR\x06gauges\x12)\n\x06\x61larms\x18\x06 \x03(\x0b\x32\x11.kindred.v1.AlarmR\x06\x61larms\x12*\n\x05peers\x18\x07 \x03(\x0b\x32\x14.kindred.v1.PeerViewR\x05peers\x12\x36\n\x08\x63ounters\x18\x08 \x01(\x0b\x32\x1a.kindred.v1.MemberCountersR\x08\x63ounters\x12\x33\n\x07latency\x18\t \x03(\x0b\x32\x19.kindred.v1.LatencyBucketR\x07latency\x12<\n\thot_spots\x18\n \x01(\x0b\x32\x1f.kindred.v1.GetHotSpotsResponseR\x08hotSpots\x12(\n\x10\x64isk_total_bytes\x18\x0b \x01(\x04R\x0e\x64iskTotalBytes\x12&\n\x0f\x64isk_free_bytes\x18\x0c \x01(\x04R\rdiskFreeBytes\x12\x1d\n\ndata_bytes\x18\r \x01(\x04R\tdataBytes\x1a\x39\n\x0bGaugesEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x04R\x05value:\x02\x38\x01\"R\n\x05\x41larm\x12\x18\n\x07problem\x18\x01 \x01(\tR\x07problem\x12\x16\n\x06remedy\x18\x02 \x01(\tR\x06remedy\x12\x17\n\x07peer_id\x18\x03 \x01(\tR\x06peerId\"\x81\x02\n\x08PeerView\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12+\n\x05state\x18\x02 \x01(\x0e\x32\x15.kindred.v1.NodeStateR\x05state\x12\x10\n\x03phi\x18\x03 \x01(\x01R\x03phi\x12\x14\n\x05hints\x18\x04 \x01(\x04R\x05hints\x12=\n\rlast_sync_ago\x18\x05 \x01(\x0b\x32\x19.google.protobuf.DurationR\x0blastSyncAgo\x12!\n\x0chints_stored\x18\x06 \x01(\x04R\x0bhintsStored\x12%\n\x0ehints_replayed\x18\x07 \x01(\x04R\rhintsReplayed\"\xa5\x02\n\x0eMemberCounters\x12\x14\n\x05reads\x18\x01 \x01(\x04R\x05reads\x12\x16\n\x06writes\x18\x02 \x01(\x04R\x06writes\x12\x16\n\x06\x65rrors\x18\x03 \x01(\x04R\x06\x65rrors\x12!\n\x0chints_stored\x18\x04 \x01(\x04R\x0bhintsStored\x12%\n\x0ehints_replayed\x18\x05 \x01(\x04R\rhintsReplayed\x12!\n\x0cread_repairs\x18\x06 \x01(\x04R\x0breadRepairs\x12\x30\n\x14\x61nti_entropy_repairs\x18\x07 \x01(\x04R\x12\x61ntiEntropyRepairs\x12.\n\x13reads_with_siblings\x18\x08 \x01(\x04R\x11readsWithSiblings\"a\n\rLatencyBucket\x12:\n\x0bupper_bound\x18\x01 \x01(\x0b\x32\x19.google.protobuf.DurationR\nupperBound\x12\x14\n\x05\x63ount\x18\x02 \x01(\x04R\x05\x63ount\"*\n\x12GetHotSpotsRequest\x12\x14\n\x05limit\x18\x01 \x01(\rR\x05limit\"\x83\x02\n\x13GetHotSpotsResponse\x12\x31\n\x06period\x18\x01 \x01(\x0b\x32\x19.google.protobuf.DurationR\x06period\x12\x32\n\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\x12&\n\x04read\x18\x03 \x03(\x0b\x32\x12.kindred.v1.HotKeyR\x04read\x12,\n\x07written\x18\x04 \x03(\x0b\x32\x12.kindred.v1.HotKeyR\x07written\x12/\n\x07\x63\x61llers\x18\x05 \x03(\x0b\x32\x15.kindred.v1.HotCallerR\x07\x63\x61llers\"_\n\x06HotKey\x12!\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyR\x03key\x12\x32\n\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\"S\n\tHotCaller\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\x12\x32\n\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\"S\n\x18MeasureDivergenceRequest\x12\x16\n\x06\x62ucket\x18\x01 \x01(\tR\x06\x62ucket\x12\x1f\n\x0bsample_keys\x18\x02 \x01(\rR\nsampleKeys\"\xda\x01\n\x19MeasureDivergenceResponse\x12\x18\n\x07sampled\x18\x01 \x01(\rR\x07sampled\x12\x1c\n\tdivergent\x18\x02 \x01(\rR\tdivergent\x12\x18\n\x07unknown\x18\x03 \x01(\rR\x07unknown\x12\x46\n\x11oldest_divergence\x18\x04 \x01(\x0b\x32\x19.google.protobuf.DurationR\x10oldestDivergence\x12#\n\runanswered_by\x18\x05 \x03(\tR\x0cunansweredBy2\xc7\x03\n\x11\x44iagnosticService\x12K\n\nInspectKey\x12\x1d.kindred.v1.InspectKeyRequest\x1a\x1e.kindred.v1.InspectKeyResponse\x12T\n\rGetNodeStatus\x12 .kindred.v1.GetNodeStatusRequest\x1a!.kindred.v1.GetNodeStatusResponse\x12]\n\x10GetClusterHealth\x12#.kindred.v1.GetClusterHealthRequest\x1a$.kindred.v1.GetClusterHealthResponse\x12N\n\x0bGetHotSpots\x12\x1e.kindred.v1.GetHotSpotsRequest\x1a\x1f.kindred.v1.GetHotSpotsResponse\x12`\n\x11MeasureDivergence\x12$.kindred.v1.MeasureDivergenceRequest\x1a%.kindred.v1.MeasureDivergenceResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bkindred/v1/diagnostic.proto\x12\nkindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19kindred/v1/topology.proto\x1a\x16kindred/v1/types.proto\"Y\n\x11InspectKeyRequest\x12!\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyR\x03key\x12!\n\x0cinclude_data\x18\x02 \x01(\x08R\x0bincludeData\"\x98\x01\n\x12InspectKeyResponse\x12\x33\n\x08replicas\x18\x01 \x03(\x0b\x32\x17.kindred.v1.ReplicaViewR\x08replicas\x12+\n\x06merged\x18\x02 \x03(\x0b\x32\x13.kindred.v1.VersionR\x06merged\x12 \n\x0b\x65xplanation\x18\x03 \x01(\tR\x0b\x65xplanation\"\xac\x03\n\x0bReplicaView\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n\x04home\x18\x02 \x01(\x08R\x04home\x12+\n\x05state\x18\x03 \x01(\x0e\x32\x15.kindred.v1.NodeStateR\x05state\x12/\n\x08versions\x18\x04 \x03(\x0b\x32\x13.kindred.v1.VersionR\x08versions\x12!\n\x0c\x63ontext_text\x18\x05 \x01(\tR\x0b\x63ontextText\x12!\n\x0cstored_bytes\x18\x06 \x01(\x04R\x0bstoredBytes\x12,\n\x05\x65rror\x18\x08 \x01(\x0b\x32\x16.kindred.v1.ItemStatusR\x05\x65rror\x12\x18\n\x07\x64\x61maged\x18\t \x01(\x08R\x07\x64\x61maged\x12\"\n\nreplica_id\x18\n \x01(\x06H\x00R\treplicaId\x88\x01\x01\x12\x32\n\x05\x63lock\x18\x0b \x01(\x0b\x32\x17.kindred.v1.VectorClockH\x01R\x05\x63lock\x88\x01\x01\x42\r\n\x0b_replica_idB\x08\n\x06_clockJ\x04\x08\x07\x10\x08R\rpending_hints\"%\n\x14GetNodeStatusRequestJ\x04\x08\x01\x10\x02R\x07node_id\"\xd7\x01\n\x15GetNodeStatusResponse\x12$\n\x04node\x18\x01 \x01(\x0b\x32\x10.kindred.v1.NodeR\x04node\x12\x45\n\x06gauges\x18\x02 \x03(\x0b\x32-.kindred.v1.GetNodeStatusResponse.GaugesEntryR\x06gauges\x12\x16\n\x06\x61larms\x18\x03 \x03(\tR\x06\x61larms\x1a\x39\n\x0bGaugesEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x04R\x05value:\x02\x38\x01\"4\n\x17GetClusterHealthRequest\x12\x19\n\x08node_ids\x18\x01 \x03(\tR\x07nodeIds\"g\n\x18GetClusterHealthResponse\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12\x32\n\x07members\x18\x02 \x03(\x0b\x32\x18.kindred.v1.MemberHealthR\x07members\"\xaf\x05\n\x0cMemberHealth\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12,\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.kindred.v1.ItemStatusR\x05\x65rror\x12\x39\n\nstart_time\x18\x03 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstartTime\x12\x31\n\x06uptime\x18\x04 \x01(\x0b\x32\x19.google.protobuf.DurationR\x06uptime\x12<\n\x06gauges\x18\x05 \x03(\x0b\x32$.kindred.v1.MemberHealth.GaugesEntryR\x06gauges\x12)\n\x06\x61larms\x18\x06 \x03(\x0b\x32\x11.kindred.v1.AlarmR\x06\x61larms\x12*\n\x05peers\x18\x07 \x03(\x0b\x32\x14.kindred.v1.PeerViewR\x05peers\x12\x36\n\x08\x63ounters\x18\x08 \x01(\x0b\x32\x1a.kindred.v1.MemberCountersR\x08\x63ounters\x12\x33\n\x07latency\x18\t \x03(\x0b\x32\x19.kindred.v1.LatencyBucketR\x07latency\x12<\n\thot_spots\x18\n \x01(\x0b\x32\x1f.kindred.v1.GetHotSpotsResponseR\x08hotSpots\x12(\n\x10\x64isk_total_bytes\x18\x0b \x01(\x04R\x0e\x64iskTotalBytes\x12&\n\x0f\x64isk_free_bytes\x18\x0c \x01(\x04R\rdiskFreeBytes\x12\x1d\n\ndata_bytes\x18\r \x01(\x04R\tdataBytes\x1a\x39\n\x0bGaugesEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x04R\x05value:\x02\x38\x01\"R\n\x05\x41larm\x12\x18\n\x07problem\x18\x01 \x01(\tR\x07problem\x12\x16\n\x06remedy\x18\x02 \x01(\tR\x06remedy\x12\x17\n\x07peer_id\x18\x03 \x01(\tR\x06peerId\"\x81\x02\n\x08PeerView\x12\x17\n\x07node_id\x18\x01 \x01(\tR\x06nodeId\x12+\n\x05state\x18\x02 \x01(\x0e\x32\x15.kindred.v1.NodeStateR\x05state\x12\x10\n\x03phi\x18\x03 \x01(\x01R\x03phi\x12\x14\n\x05hints\x18\x04 \x01(\x04R\x05hints\x12=\n\rlast_sync_ago\x18\x05 \x01(\x0b\x32\x19.google.protobuf.DurationR\x0blastSyncAgo\x12!\n\x0chints_stored\x18\x06 \x01(\x04R\x0bhintsStored\x12%\n\x0ehints_replayed\x18\x07 \x01(\x04R\rhintsReplayed\"\xa5\x02\n\x0eMemberCounters\x12\x14\n\x05reads\x18\x01 \x01(\x04R\x05reads\x12\x16\n\x06writes\x18\x02 \x01(\x04R\x06writes\x12\x16\n\x06\x65rrors\x18\x03 \x01(\x04R\x06\x65rrors\x12!\n\x0chints_stored\x18\x04 \x01(\x04R\x0bhintsStored\x12%\n\x0ehints_replayed\x18\x05 \x01(\x04R\rhintsReplayed\x12!\n\x0cread_repairs\x18\x06 \x01(\x04R\x0breadRepairs\x12\x30\n\x14\x61nti_entropy_repairs\x18\x07 \x01(\x04R\x12\x61ntiEntropyRepairs\x12.\n\x13reads_with_siblings\x18\x08 \x01(\x04R\x11readsWithSiblings\"a\n\rLatencyBucket\x12:\n\x0bupper_bound\x18\x01 \x01(\x0b\x32\x19.google.protobuf.DurationR\nupperBound\x12\x14\n\x05\x63ount\x18\x02 \x01(\x04R\x05\x63ount\"*\n\x12GetHotSpotsRequest\x12\x14\n\x05limit\x18\x01 \x01(\rR\x05limit\"\x83\x02\n\x13GetHotSpotsResponse\x12\x31\n\x06period\x18\x01 \x01(\x0b\x32\x19.google.protobuf.DurationR\x06period\x12\x32\n\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\x12&\n\x04read\x18\x03 \x03(\x0b\x32\x12.kindred.v1.HotKeyR\x04read\x12,\n\x07written\x18\x04 \x03(\x0b\x32\x12.kindred.v1.HotKeyR\x07written\x12/\n\x07\x63\x61llers\x18\x05 \x03(\x0b\x32\x15.kindred.v1.HotCallerR\x07\x63\x61llers\"_\n\x06HotKey\x12!\n\x03key\x18\x01 \x01(\x0b\x32\x0f.kindred.v1.KeyR\x03key\x12\x32\n\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\"S\n\tHotCaller\x12\x12\n\x04name\x18\x01 \x01(\tR\x04name\x12\x32\n\x15operations_per_second\x18\x02 \x01(\x01R\x13operationsPerSecond\"S\n\x18MeasureDivergenceRequest\x12\x16\n\x06\x62ucket\x18\x01 \x01(\tR\x06\x62ucket\x12\x1f\n\x0bsample_keys\x18\x02 \x01(\rR\nsampleKeys\"\xda\x01\n\x19MeasureDivergenceResponse\x12\x18\n\x07sampled\x18\x01 \x01(\rR\x07sampled\x12\x1c\n\tdivergent\x18\x02 \x01(\rR\tdivergent\x12\x18\n\x07unknown\x18\x03 \x01(\rR\x07unknown\x12\x46\n\x11oldest_divergence\x18\x04 \x01(\x0b\x32\x19.google.protobuf.DurationR\x10oldestDivergence\x12#\n\runanswered_by\x18\x05 \x03(\tR\x0cunansweredBy2\xc7\x03\n\x11\x44iagnosticService\x12K\n\nInspectKey\x12\x1d.kindred.v1.InspectKeyRequest\x1a\x1e.kindred.v1.InspectKeyResponse\x12T\n\rGetNodeStatus\x12 .kindred.v1.GetNodeStatusRequest\x1a!.kindred.v1.GetNodeStatusResponse\x12]\n\x10GetClusterHealth\x12#.kindred.v1.GetClusterHealthRequest\x1a$.kindred.v1.GetClusterHealthResponse\x12N\n\x0bGetHotSpots\x12\x1e.kindred.v1.GetHotSpotsRequest\x1a\x1f.kindred.v1.GetHotSpotsResponse\x12`\n\x11MeasureDivergence\x12$.kindred.v1.MeasureDivergenceRequest\x1a%.kindred.v1.MeasureDivergenceResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -44,41 +44,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_INSPECTKEYRESPONSE']._serialized_start=251
   _globals['_INSPECTKEYRESPONSE']._serialized_end=403
   _globals['_REPLICAVIEW']._serialized_start=406
-  _globals['_REPLICAVIEW']._serialized_end=721
-  _globals['_GETNODESTATUSREQUEST']._serialized_start=723
-  _globals['_GETNODESTATUSREQUEST']._serialized_end=760
-  _globals['_GETNODESTATUSRESPONSE']._serialized_start=763
-  _globals['_GETNODESTATUSRESPONSE']._serialized_end=978
-  _globals['_GETNODESTATUSRESPONSE_GAUGESENTRY']._serialized_start=921
-  _globals['_GETNODESTATUSRESPONSE_GAUGESENTRY']._serialized_end=978
-  _globals['_GETCLUSTERHEALTHREQUEST']._serialized_start=980
-  _globals['_GETCLUSTERHEALTHREQUEST']._serialized_end=1032
-  _globals['_GETCLUSTERHEALTHRESPONSE']._serialized_start=1034
-  _globals['_GETCLUSTERHEALTHRESPONSE']._serialized_end=1137
-  _globals['_MEMBERHEALTH']._serialized_start=1140
-  _globals['_MEMBERHEALTH']._serialized_end=1827
-  _globals['_MEMBERHEALTH_GAUGESENTRY']._serialized_start=921
-  _globals['_MEMBERHEALTH_GAUGESENTRY']._serialized_end=978
-  _globals['_ALARM']._serialized_start=1829
-  _globals['_ALARM']._serialized_end=1911
-  _globals['_PEERVIEW']._serialized_start=1914
-  _globals['_PEERVIEW']._serialized_end=2171
-  _globals['_MEMBERCOUNTERS']._serialized_start=2174
-  _globals['_MEMBERCOUNTERS']._serialized_end=2467
-  _globals['_LATENCYBUCKET']._serialized_start=2469
-  _globals['_LATENCYBUCKET']._serialized_end=2566
-  _globals['_GETHOTSPOTSREQUEST']._serialized_start=2568
-  _globals['_GETHOTSPOTSREQUEST']._serialized_end=2610
-  _globals['_GETHOTSPOTSRESPONSE']._serialized_start=2613
-  _globals['_GETHOTSPOTSRESPONSE']._serialized_end=2872
-  _globals['_HOTKEY']._serialized_start=2874
-  _globals['_HOTKEY']._serialized_end=2969
-  _globals['_HOTCALLER']._serialized_start=2971
-  _globals['_HOTCALLER']._serialized_end=3054
-  _globals['_MEASUREDIVERGENCEREQUEST']._serialized_start=3056
-  _globals['_MEASUREDIVERGENCEREQUEST']._serialized_end=3139
-  _globals['_MEASUREDIVERGENCERESPONSE']._serialized_start=3142
-  _globals['_MEASUREDIVERGENCERESPONSE']._serialized_end=3360
-  _globals['_DIAGNOSTICSERVICE']._serialized_start=3363
-  _globals['_DIAGNOSTICSERVICE']._serialized_end=3818
+  _globals['_REPLICAVIEW']._serialized_end=834
+  _globals['_GETNODESTATUSREQUEST']._serialized_start=836
+  _globals['_GETNODESTATUSREQUEST']._serialized_end=873
+  _globals['_GETNODESTATUSRESPONSE']._serialized_start=876
+  _globals['_GETNODESTATUSRESPONSE']._serialized_end=1091
+  _globals['_GETNODESTATUSRESPONSE_GAUGESENTRY']._serialized_start=1034
+  _globals['_GETNODESTATUSRESPONSE_GAUGESENTRY']._serialized_end=1091
+  _globals['_GETCLUSTERHEALTHREQUEST']._serialized_start=1093
+  _globals['_GETCLUSTERHEALTHREQUEST']._serialized_end=1145
+  _globals['_GETCLUSTERHEALTHRESPONSE']._serialized_start=1147
+  _globals['_GETCLUSTERHEALTHRESPONSE']._serialized_end=1250
+  _globals['_MEMBERHEALTH']._serialized_start=1253
+  _globals['_MEMBERHEALTH']._serialized_end=1940
+  _globals['_MEMBERHEALTH_GAUGESENTRY']._serialized_start=1034
+  _globals['_MEMBERHEALTH_GAUGESENTRY']._serialized_end=1091
+  _globals['_ALARM']._serialized_start=1942
+  _globals['_ALARM']._serialized_end=2024
+  _globals['_PEERVIEW']._serialized_start=2027
+  _globals['_PEERVIEW']._serialized_end=2284
+  _globals['_MEMBERCOUNTERS']._serialized_start=2287
+  _globals['_MEMBERCOUNTERS']._serialized_end=2580
+  _globals['_LATENCYBUCKET']._serialized_start=2582
+  _globals['_LATENCYBUCKET']._serialized_end=2679
+  _globals['_GETHOTSPOTSREQUEST']._serialized_start=2681
+  _globals['_GETHOTSPOTSREQUEST']._serialized_end=2723
+  _globals['_GETHOTSPOTSRESPONSE']._serialized_start=2726
+  _globals['_GETHOTSPOTSRESPONSE']._serialized_end=2985
+  _globals['_HOTKEY']._serialized_start=2987
+  _globals['_HOTKEY']._serialized_end=3082
+  _globals['_HOTCALLER']._serialized_start=3084
+  _globals['_HOTCALLER']._serialized_end=3167
+  _globals['_MEASUREDIVERGENCEREQUEST']._serialized_start=3169
+  _globals['_MEASUREDIVERGENCEREQUEST']._serialized_end=3252
+  _globals['_MEASUREDIVERGENCERESPONSE']._serialized_start=3255
+  _globals['_MEASUREDIVERGENCERESPONSE']._serialized_end=3473
+  _globals['_DIAGNOSTICSERVICE']._serialized_start=3476
+  _globals['_DIAGNOSTICSERVICE']._serialized_end=3931
 # @@protoc_insertion_point(module_scope)

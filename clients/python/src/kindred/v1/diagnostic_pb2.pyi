@@ -100,6 +100,8 @@ class ReplicaView(_message.Message):
     STORED_BYTES_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
     DAMAGED_FIELD_NUMBER: _builtins.int
+    REPLICA_ID_FIELD_NUMBER: _builtins.int
+    CLOCK_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """The ID of the node."""
     home: _builtins.bool
@@ -114,6 +116,10 @@ class ReplicaView(_message.Message):
     """Whether the stored record is corrupt. A record that fails its checksum is never served, and is repaired from the
     other replicas.
     """
+    replica_id: _builtins.int
+    """The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+    ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+    """
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Version]:
         """The stored versions, including deletions and expired values, sorted by dot."""
@@ -121,6 +127,12 @@ class ReplicaView(_message.Message):
     @_builtins.property
     def error(self) -> _types_pb2.ItemStatus:
         """Why the node didn't respond. It is unset if the node responded."""
+
+    @_builtins.property
+    def clock(self) -> _types_pb2.VectorClock:
+        """The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+        compacted, and covers all writes of its replica up to and including its epoch.
+        """
 
     def __init__(
         self,
@@ -133,12 +145,21 @@ class ReplicaView(_message.Message):
         stored_bytes: _builtins.int = ...,
         error: _types_pb2.ItemStatus | None = ...,
         damaged: _builtins.bool = ...,
+        replica_id: _builtins.int | None = ...,
+        clock: _types_pb2.VectorClock | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock", b"_clock", "_replica_id", b"_replica_id", "clock", b"clock", "error", b"error", "replica_id", b"replica_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["context_text", b"context_text", "damaged", b"damaged", "error", b"error", "home", b"home", "node_id", b"node_id", "state", b"state", "stored_bytes", b"stored_bytes", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock", b"_clock", "_replica_id", b"_replica_id", "clock", b"clock", "context_text", b"context_text", "damaged", b"damaged", "error", b"error", "home", b"home", "node_id", b"node_id", "replica_id", b"replica_id", "state", b"state", "stored_bytes", b"stored_bytes", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__clock: _TypeAlias = _typing.Literal["clock"]  # noqa: Y015
+    _WhichOneofArgType__clock: _TypeAlias = _typing.Literal["_clock", b"_clock"]  # noqa: Y015
+    _WhichOneofReturnType__replica_id: _TypeAlias = _typing.Literal["replica_id"]  # noqa: Y015
+    _WhichOneofArgType__replica_id: _TypeAlias = _typing.Literal["_replica_id", b"_replica_id"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__clock) -> _WhichOneofReturnType__clock | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__replica_id) -> _WhichOneofReturnType__replica_id | None: ...
 
 Global___ReplicaView: _TypeAlias = ReplicaView  # noqa: Y015
 

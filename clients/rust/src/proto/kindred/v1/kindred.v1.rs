@@ -1193,6 +1193,14 @@ pub struct ReplicaView {
     /// other replicas.
     #[prost(bool, tag="9")]
     pub damaged: bool,
+    /// The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+    /// ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+    #[prost(fixed64, optional, tag="10")]
+    pub replica_id: ::core::option::Option<u64>,
+    /// The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+    /// compacted, and covers all writes of its replica up to and including its epoch.
+    #[prost(message, optional, tag="11")]
+    pub clock: ::core::option::Option<VectorClock>,
 }
 /// A request for the status of the responding node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

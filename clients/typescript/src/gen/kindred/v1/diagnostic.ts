@@ -10,7 +10,7 @@ import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Duration } from "../../google/protobuf/duration.ts";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { Node, NodeState, nodeStateFromJSON, nodeStateToJSON } from "./topology.ts";
-import { ItemStatus, Key, Version } from "./types.ts";
+import { ItemStatus, Key, VectorClock, Version } from "./types.ts";
 
 export const protobufPackage = "kindred.v1";
 
@@ -62,6 +62,18 @@ export interface ReplicaView {
    * other replicas.
    */
   damaged: boolean;
+  /**
+   * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+   * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+   */
+  replicaId?:
+    | number
+    | undefined;
+  /**
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   */
+  clock?: VectorClock | undefined;
 }
 
 /** A request for the status of the responding node. */
@@ -500,6 +512,8 @@ function createBaseReplicaView(): ReplicaView {
     storedBytes: 0,
     error: undefined,
     damaged: false,
+    replicaId: undefined,
+    clock: undefined,
   };
 }
 
@@ -528,6 +542,12 @@ export const ReplicaView: MessageFns<ReplicaView> = {
     }
     if (message.damaged !== false) {
       writer.uint32(72).bool(message.damaged);
+    }
+    if (message.replicaId !== undefined) {
+      writer.uint32(81).fixed64(message.replicaId);
+    }
+    if (message.clock !== undefined) {
+      VectorClock.encode(message.clock, writer.uint32(90).fork()).join();
     }
     return writer;
   },
@@ -609,6 +629,22 @@ export const ReplicaView: MessageFns<ReplicaView> = {
             message.damaged = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 81) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.clock = VectorClock.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -643,6 +679,12 @@ export const ReplicaView: MessageFns<ReplicaView> = {
         : 0,
       error: isSet(object.error) ? ItemStatus.fromJSON(object.error) : undefined,
       damaged: isSet(object.damaged) ? globalThis.Boolean(object.damaged) : false,
+      replicaId: isSet(object.replicaId)
+        ? globalThis.Number(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.Number(object.replica_id)
+        : undefined,
+      clock: isSet(object.clock) ? VectorClock.fromJSON(object.clock) : undefined,
     };
   },
 
@@ -672,6 +714,12 @@ export const ReplicaView: MessageFns<ReplicaView> = {
     if (message.damaged !== false) {
       obj.damaged = message.damaged;
     }
+    if (message.replicaId !== undefined) {
+      obj.replicaId = Math.round(message.replicaId);
+    }
+    if (message.clock !== undefined) {
+      obj.clock = VectorClock.toJSON(message.clock);
+    }
     return obj;
   },
 
@@ -690,6 +738,10 @@ export const ReplicaView: MessageFns<ReplicaView> = {
       ? ItemStatus.fromPartial(object.error)
       : undefined;
     message.damaged = object.damaged ?? false;
+    message.replicaId = object.replicaId ?? undefined;
+    message.clock = (object.clock !== undefined && object.clock !== null)
+      ? VectorClock.fromPartial(object.clock)
+      : undefined;
     return message;
   },
 };

@@ -145,95 +145,98 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
       "cas\030\001 \003(\0132\027.kindred.v1.ReplicaViewR\010repl" +
       "icas\022+\n\006merged\030\002 \003(\0132\023.kindred.v1.Versio" +
       "nR\006merged\022 \n\013explanation\030\003 \001(\tR\013explanat" +
-      "ion\"\273\002\n\013ReplicaView\022\027\n\007node_id\030\001 \001(\tR\006no" +
+      "ion\"\254\003\n\013ReplicaView\022\027\n\007node_id\030\001 \001(\tR\006no" +
       "deId\022\022\n\004home\030\002 \001(\010R\004home\022+\n\005state\030\003 \001(\0162" +
       "\025.kindred.v1.NodeStateR\005state\022/\n\010version" +
       "s\030\004 \003(\0132\023.kindred.v1.VersionR\010versions\022!" +
       "\n\014context_text\030\005 \001(\tR\013contextText\022!\n\014sto" +
       "red_bytes\030\006 \001(\004R\013storedBytes\022,\n\005error\030\010 " +
       "\001(\0132\026.kindred.v1.ItemStatusR\005error\022\030\n\007da" +
-      "maged\030\t \001(\010R\007damagedJ\004\010\007\020\010R\rpending_hint" +
-      "s\"%\n\024GetNodeStatusRequestJ\004\010\001\020\002R\007node_id" +
-      "\"\327\001\n\025GetNodeStatusResponse\022$\n\004node\030\001 \001(\013" +
-      "2\020.kindred.v1.NodeR\004node\022E\n\006gauges\030\002 \003(\013" +
-      "2-.kindred.v1.GetNodeStatusResponse.Gaug" +
-      "esEntryR\006gauges\022\026\n\006alarms\030\003 \003(\tR\006alarms\032" +
-      "9\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005valu" +
-      "e\030\002 \001(\004R\005value:\0028\001\"4\n\027GetClusterHealthRe" +
-      "quest\022\031\n\010node_ids\030\001 \003(\tR\007nodeIds\"g\n\030GetC" +
-      "lusterHealthResponse\022\027\n\007node_id\030\001 \001(\tR\006n" +
-      "odeId\0222\n\007members\030\002 \003(\0132\030.kindred.v1.Memb" +
-      "erHealthR\007members\"\257\005\n\014MemberHealth\022\027\n\007no" +
-      "de_id\030\001 \001(\tR\006nodeId\022,\n\005error\030\002 \001(\0132\026.kin" +
-      "dred.v1.ItemStatusR\005error\0229\n\nstart_time\030" +
-      "\003 \001(\0132\032.google.protobuf.TimestampR\tstart" +
-      "Time\0221\n\006uptime\030\004 \001(\0132\031.google.protobuf.D" +
-      "urationR\006uptime\022<\n\006gauges\030\005 \003(\0132$.kindre" +
-      "d.v1.MemberHealth.GaugesEntryR\006gauges\022)\n" +
-      "\006alarms\030\006 \003(\0132\021.kindred.v1.AlarmR\006alarms" +
-      "\022*\n\005peers\030\007 \003(\0132\024.kindred.v1.PeerViewR\005p" +
-      "eers\0226\n\010counters\030\010 \001(\0132\032.kindred.v1.Memb" +
-      "erCountersR\010counters\0223\n\007latency\030\t \003(\0132\031." +
-      "kindred.v1.LatencyBucketR\007latency\022<\n\thot" +
-      "_spots\030\n \001(\0132\037.kindred.v1.GetHotSpotsRes" +
-      "ponseR\010hotSpots\022(\n\020disk_total_bytes\030\013 \001(" +
-      "\004R\016diskTotalBytes\022&\n\017disk_free_bytes\030\014 \001" +
-      "(\004R\rdiskFreeBytes\022\035\n\ndata_bytes\030\r \001(\004R\td" +
-      "ataBytes\0329\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003ke" +
-      "y\022\024\n\005value\030\002 \001(\004R\005value:\0028\001\"R\n\005Alarm\022\030\n\007" +
-      "problem\030\001 \001(\tR\007problem\022\026\n\006remedy\030\002 \001(\tR\006" +
-      "remedy\022\027\n\007peer_id\030\003 \001(\tR\006peerId\"\201\002\n\010Peer" +
-      "View\022\027\n\007node_id\030\001 \001(\tR\006nodeId\022+\n\005state\030\002" +
-      " \001(\0162\025.kindred.v1.NodeStateR\005state\022\020\n\003ph" +
-      "i\030\003 \001(\001R\003phi\022\024\n\005hints\030\004 \001(\004R\005hints\022=\n\rla" +
-      "st_sync_ago\030\005 \001(\0132\031.google.protobuf.Dura" +
-      "tionR\013lastSyncAgo\022!\n\014hints_stored\030\006 \001(\004R" +
-      "\013hintsStored\022%\n\016hints_replayed\030\007 \001(\004R\rhi" +
-      "ntsReplayed\"\245\002\n\016MemberCounters\022\024\n\005reads\030" +
-      "\001 \001(\004R\005reads\022\026\n\006writes\030\002 \001(\004R\006writes\022\026\n\006" +
-      "errors\030\003 \001(\004R\006errors\022!\n\014hints_stored\030\004 \001" +
-      "(\004R\013hintsStored\022%\n\016hints_replayed\030\005 \001(\004R" +
-      "\rhintsReplayed\022!\n\014read_repairs\030\006 \001(\004R\013re" +
-      "adRepairs\0220\n\024anti_entropy_repairs\030\007 \001(\004R" +
-      "\022antiEntropyRepairs\022.\n\023reads_with_siblin" +
-      "gs\030\010 \001(\004R\021readsWithSiblings\"a\n\rLatencyBu" +
-      "cket\022:\n\013upper_bound\030\001 \001(\0132\031.google.proto" +
-      "buf.DurationR\nupperBound\022\024\n\005count\030\002 \001(\004R" +
-      "\005count\"*\n\022GetHotSpotsRequest\022\024\n\005limit\030\001 " +
-      "\001(\rR\005limit\"\203\002\n\023GetHotSpotsResponse\0221\n\006pe" +
-      "riod\030\001 \001(\0132\031.google.protobuf.DurationR\006p" +
-      "eriod\0222\n\025operations_per_second\030\002 \001(\001R\023op" +
-      "erationsPerSecond\022&\n\004read\030\003 \003(\0132\022.kindre" +
-      "d.v1.HotKeyR\004read\022,\n\007written\030\004 \003(\0132\022.kin" +
-      "dred.v1.HotKeyR\007written\022/\n\007callers\030\005 \003(\013" +
-      "2\025.kindred.v1.HotCallerR\007callers\"_\n\006HotK" +
-      "ey\022!\n\003key\030\001 \001(\0132\017.kindred.v1.KeyR\003key\0222\n" +
-      "\025operations_per_second\030\002 \001(\001R\023operations" +
-      "PerSecond\"S\n\tHotCaller\022\022\n\004name\030\001 \001(\tR\004na" +
-      "me\0222\n\025operations_per_second\030\002 \001(\001R\023opera" +
-      "tionsPerSecond\"S\n\030MeasureDivergenceReque" +
-      "st\022\026\n\006bucket\030\001 \001(\tR\006bucket\022\037\n\013sample_key" +
-      "s\030\002 \001(\rR\nsampleKeys\"\332\001\n\031MeasureDivergenc" +
-      "eResponse\022\030\n\007sampled\030\001 \001(\rR\007sampled\022\034\n\td" +
-      "ivergent\030\002 \001(\rR\tdivergent\022\030\n\007unknown\030\003 \001" +
-      "(\rR\007unknown\022F\n\021oldest_divergence\030\004 \001(\0132\031" +
-      ".google.protobuf.DurationR\020oldestDiverge" +
-      "nce\022#\n\runanswered_by\030\005 \003(\tR\014unansweredBy" +
-      "2\307\003\n\021DiagnosticService\022K\n\nInspectKey\022\035.k" +
-      "indred.v1.InspectKeyRequest\032\036.kindred.v1" +
-      ".InspectKeyResponse\022T\n\rGetNodeStatus\022 .k" +
-      "indred.v1.GetNodeStatusRequest\032!.kindred" +
-      ".v1.GetNodeStatusResponse\022]\n\020GetClusterH" +
-      "ealth\022#.kindred.v1.GetClusterHealthReque" +
-      "st\032$.kindred.v1.GetClusterHealthResponse" +
-      "\022N\n\013GetHotSpots\022\036.kindred.v1.GetHotSpots" +
-      "Request\032\037.kindred.v1.GetHotSpotsResponse" +
-      "\022`\n\021MeasureDivergence\022$.kindred.v1.Measu" +
-      "reDivergenceRequest\032%.kindred.v1.Measure" +
-      "DivergenceResponseBi\n\rio.kindred.v1B\017Dia" +
-      "gnosticProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKind" +
-      "red\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013Kindre" +
-      "d::V1b\006proto3"
+      "maged\030\t \001(\010R\007damaged\022\"\n\nreplica_id\030\n \001(\006" +
+      "H\000R\treplicaId\210\001\001\0222\n\005clock\030\013 \001(\0132\027.kindre" +
+      "d.v1.VectorClockH\001R\005clock\210\001\001B\r\n\013_replica" +
+      "_idB\010\n\006_clockJ\004\010\007\020\010R\rpending_hints\"%\n\024Ge" +
+      "tNodeStatusRequestJ\004\010\001\020\002R\007node_id\"\327\001\n\025Ge" +
+      "tNodeStatusResponse\022$\n\004node\030\001 \001(\0132\020.kind" +
+      "red.v1.NodeR\004node\022E\n\006gauges\030\002 \003(\0132-.kind" +
+      "red.v1.GetNodeStatusResponse.GaugesEntry" +
+      "R\006gauges\022\026\n\006alarms\030\003 \003(\tR\006alarms\0329\n\013Gaug" +
+      "esEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005value\030\002 \001(\004" +
+      "R\005value:\0028\001\"4\n\027GetClusterHealthRequest\022\031" +
+      "\n\010node_ids\030\001 \003(\tR\007nodeIds\"g\n\030GetClusterH" +
+      "ealthResponse\022\027\n\007node_id\030\001 \001(\tR\006nodeId\0222" +
+      "\n\007members\030\002 \003(\0132\030.kindred.v1.MemberHealt" +
+      "hR\007members\"\257\005\n\014MemberHealth\022\027\n\007node_id\030\001" +
+      " \001(\tR\006nodeId\022,\n\005error\030\002 \001(\0132\026.kindred.v1" +
+      ".ItemStatusR\005error\0229\n\nstart_time\030\003 \001(\0132\032" +
+      ".google.protobuf.TimestampR\tstartTime\0221\n" +
+      "\006uptime\030\004 \001(\0132\031.google.protobuf.Duration" +
+      "R\006uptime\022<\n\006gauges\030\005 \003(\0132$.kindred.v1.Me" +
+      "mberHealth.GaugesEntryR\006gauges\022)\n\006alarms" +
+      "\030\006 \003(\0132\021.kindred.v1.AlarmR\006alarms\022*\n\005pee" +
+      "rs\030\007 \003(\0132\024.kindred.v1.PeerViewR\005peers\0226\n" +
+      "\010counters\030\010 \001(\0132\032.kindred.v1.MemberCount" +
+      "ersR\010counters\0223\n\007latency\030\t \003(\0132\031.kindred" +
+      ".v1.LatencyBucketR\007latency\022<\n\thot_spots\030" +
+      "\n \001(\0132\037.kindred.v1.GetHotSpotsResponseR\010" +
+      "hotSpots\022(\n\020disk_total_bytes\030\013 \001(\004R\016disk" +
+      "TotalBytes\022&\n\017disk_free_bytes\030\014 \001(\004R\rdis" +
+      "kFreeBytes\022\035\n\ndata_bytes\030\r \001(\004R\tdataByte" +
+      "s\0329\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005va" +
+      "lue\030\002 \001(\004R\005value:\0028\001\"R\n\005Alarm\022\030\n\007problem" +
+      "\030\001 \001(\tR\007problem\022\026\n\006remedy\030\002 \001(\tR\006remedy\022" +
+      "\027\n\007peer_id\030\003 \001(\tR\006peerId\"\201\002\n\010PeerView\022\027\n" +
+      "\007node_id\030\001 \001(\tR\006nodeId\022+\n\005state\030\002 \001(\0162\025." +
+      "kindred.v1.NodeStateR\005state\022\020\n\003phi\030\003 \001(\001" +
+      "R\003phi\022\024\n\005hints\030\004 \001(\004R\005hints\022=\n\rlast_sync" +
+      "_ago\030\005 \001(\0132\031.google.protobuf.DurationR\013l" +
+      "astSyncAgo\022!\n\014hints_stored\030\006 \001(\004R\013hintsS" +
+      "tored\022%\n\016hints_replayed\030\007 \001(\004R\rhintsRepl" +
+      "ayed\"\245\002\n\016MemberCounters\022\024\n\005reads\030\001 \001(\004R\005" +
+      "reads\022\026\n\006writes\030\002 \001(\004R\006writes\022\026\n\006errors\030" +
+      "\003 \001(\004R\006errors\022!\n\014hints_stored\030\004 \001(\004R\013hin" +
+      "tsStored\022%\n\016hints_replayed\030\005 \001(\004R\rhintsR" +
+      "eplayed\022!\n\014read_repairs\030\006 \001(\004R\013readRepai" +
+      "rs\0220\n\024anti_entropy_repairs\030\007 \001(\004R\022antiEn" +
+      "tropyRepairs\022.\n\023reads_with_siblings\030\010 \001(" +
+      "\004R\021readsWithSiblings\"a\n\rLatencyBucket\022:\n" +
+      "\013upper_bound\030\001 \001(\0132\031.google.protobuf.Dur" +
+      "ationR\nupperBound\022\024\n\005count\030\002 \001(\004R\005count\"" +
+      "*\n\022GetHotSpotsRequest\022\024\n\005limit\030\001 \001(\rR\005li" +
+      "mit\"\203\002\n\023GetHotSpotsResponse\0221\n\006period\030\001 " +
+      "\001(\0132\031.google.protobuf.DurationR\006period\0222" +
+      "\n\025operations_per_second\030\002 \001(\001R\023operation" +
+      "sPerSecond\022&\n\004read\030\003 \003(\0132\022.kindred.v1.Ho" +
+      "tKeyR\004read\022,\n\007written\030\004 \003(\0132\022.kindred.v1" +
+      ".HotKeyR\007written\022/\n\007callers\030\005 \003(\0132\025.kind" +
+      "red.v1.HotCallerR\007callers\"_\n\006HotKey\022!\n\003k" +
+      "ey\030\001 \001(\0132\017.kindred.v1.KeyR\003key\0222\n\025operat" +
+      "ions_per_second\030\002 \001(\001R\023operationsPerSeco" +
+      "nd\"S\n\tHotCaller\022\022\n\004name\030\001 \001(\tR\004name\0222\n\025o" +
+      "perations_per_second\030\002 \001(\001R\023operationsPe" +
+      "rSecond\"S\n\030MeasureDivergenceRequest\022\026\n\006b" +
+      "ucket\030\001 \001(\tR\006bucket\022\037\n\013sample_keys\030\002 \001(\r" +
+      "R\nsampleKeys\"\332\001\n\031MeasureDivergenceRespon" +
+      "se\022\030\n\007sampled\030\001 \001(\rR\007sampled\022\034\n\tdivergen" +
+      "t\030\002 \001(\rR\tdivergent\022\030\n\007unknown\030\003 \001(\rR\007unk" +
+      "nown\022F\n\021oldest_divergence\030\004 \001(\0132\031.google" +
+      ".protobuf.DurationR\020oldestDivergence\022#\n\r" +
+      "unanswered_by\030\005 \003(\tR\014unansweredBy2\307\003\n\021Di" +
+      "agnosticService\022K\n\nInspectKey\022\035.kindred." +
+      "v1.InspectKeyRequest\032\036.kindred.v1.Inspec" +
+      "tKeyResponse\022T\n\rGetNodeStatus\022 .kindred." +
+      "v1.GetNodeStatusRequest\032!.kindred.v1.Get" +
+      "NodeStatusResponse\022]\n\020GetClusterHealth\022#" +
+      ".kindred.v1.GetClusterHealthRequest\032$.ki" +
+      "ndred.v1.GetClusterHealthResponse\022N\n\013Get" +
+      "HotSpots\022\036.kindred.v1.GetHotSpotsRequest" +
+      "\032\037.kindred.v1.GetHotSpotsResponse\022`\n\021Mea" +
+      "sureDivergence\022$.kindred.v1.MeasureDiver" +
+      "genceRequest\032%.kindred.v1.MeasureDiverge" +
+      "nceResponseBi\n\rio.kindred.v1B\017Diagnostic" +
+      "ProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKindred\\V1\342" +
+      "\002\026Kindred\\V1\\GPBMetadata\352\002\013Kindred::V1b\006" +
+      "proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -260,7 +263,7 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_ReplicaView_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ReplicaView_descriptor,
-        new java.lang.String[] { "NodeId", "Home", "State", "Versions", "ContextText", "StoredBytes", "Error", "Damaged", });
+        new java.lang.String[] { "NodeId", "Home", "State", "Versions", "ContextText", "StoredBytes", "Error", "Damaged", "ReplicaId", "Clock", });
     internal_static_kindred_v1_GetNodeStatusRequest_descriptor =
       getDescriptor().getMessageType(3);
     internal_static_kindred_v1_GetNodeStatusRequest_fieldAccessorTable = new

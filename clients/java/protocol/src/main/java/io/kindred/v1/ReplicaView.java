@@ -322,6 +322,76 @@ private static final long serialVersionUID = 0L;
     return damaged_;
   }
 
+  public static final int REPLICA_ID_FIELD_NUMBER = 10;
+  private long replicaId_ = 0L;
+  /**
+   * <pre>
+   * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+   * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+   * </pre>
+   *
+   * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+   * @return Whether the replicaId field is set.
+   */
+  @java.lang.Override
+  public boolean hasReplicaId() {
+    return ((bitField0_ & 0x00000002) != 0);
+  }
+  /**
+   * <pre>
+   * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+   * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+   * </pre>
+   *
+   * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+   * @return The replicaId.
+   */
+  @java.lang.Override
+  public long getReplicaId() {
+    return replicaId_;
+  }
+
+  public static final int CLOCK_FIELD_NUMBER = 11;
+  private io.kindred.v1.VectorClock clock_;
+  /**
+   * <pre>
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+   * @return Whether the clock field is set.
+   */
+  @java.lang.Override
+  public boolean hasClock() {
+    return ((bitField0_ & 0x00000004) != 0);
+  }
+  /**
+   * <pre>
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+   * @return The clock.
+   */
+  @java.lang.Override
+  public io.kindred.v1.VectorClock getClock() {
+    return clock_ == null ? io.kindred.v1.VectorClock.getDefaultInstance() : clock_;
+  }
+  /**
+   * <pre>
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+   */
+  @java.lang.Override
+  public io.kindred.v1.VectorClockOrBuilder getClockOrBuilder() {
+    return clock_ == null ? io.kindred.v1.VectorClock.getDefaultInstance() : clock_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -359,6 +429,12 @@ private static final long serialVersionUID = 0L;
     }
     if (damaged_ != false) {
       output.writeBool(9, damaged_);
+    }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      output.writeFixed64(10, replicaId_);
+    }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      output.writeMessage(11, getClock());
     }
     getUnknownFields().writeTo(output);
   }
@@ -398,6 +474,14 @@ private static final long serialVersionUID = 0L;
     if (damaged_ != false) {
       size += com.google.protobuf.CodedOutputStream
         .computeBoolSize(9, damaged_);
+    }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeFixed64Size(10, replicaId_);
+    }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeMessageSize(11, getClock());
     }
     return size;
   }
@@ -441,6 +525,16 @@ private static final long serialVersionUID = 0L;
     }
     if (getDamaged()
         != other.getDamaged()) return false;
+    if (hasReplicaId() != other.hasReplicaId()) return false;
+    if (hasReplicaId()) {
+      if (getReplicaId()
+          != other.getReplicaId()) return false;
+    }
+    if (hasClock() != other.hasClock()) return false;
+    if (hasClock()) {
+      if (!getClock()
+          .equals(other.getClock())) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -475,6 +569,15 @@ private static final long serialVersionUID = 0L;
     hash = (37 * hash) + DAMAGED_FIELD_NUMBER;
     hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
         getDamaged());
+    if (hasReplicaId()) {
+      hash = (37 * hash) + REPLICA_ID_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
+          getReplicaId());
+    }
+    if (hasClock()) {
+      hash = (37 * hash) + CLOCK_FIELD_NUMBER;
+      hash = (53 * hash) + getClock().hashCode();
+    }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -611,6 +714,7 @@ private static final long serialVersionUID = 0L;
               .alwaysUseFieldBuilders) {
         internalGetVersionsFieldBuilder();
         internalGetErrorFieldBuilder();
+        internalGetClockFieldBuilder();
       }
     }
     @java.lang.Override
@@ -635,6 +739,12 @@ private static final long serialVersionUID = 0L;
         errorBuilder_ = null;
       }
       damaged_ = false;
+      replicaId_ = 0L;
+      clock_ = null;
+      if (clockBuilder_ != null) {
+        clockBuilder_.dispose();
+        clockBuilder_ = null;
+      }
       return this;
     }
 
@@ -706,6 +816,16 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000080) != 0)) {
         result.damaged_ = damaged_;
       }
+      if (((from_bitField0_ & 0x00000100) != 0)) {
+        result.replicaId_ = replicaId_;
+        to_bitField0_ |= 0x00000002;
+      }
+      if (((from_bitField0_ & 0x00000200) != 0)) {
+        result.clock_ = clockBuilder_ == null
+            ? clock_
+            : clockBuilder_.build();
+        to_bitField0_ |= 0x00000004;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -771,6 +891,12 @@ private static final long serialVersionUID = 0L;
       }
       if (other.getDamaged() != false) {
         setDamaged(other.getDamaged());
+      }
+      if (other.hasReplicaId()) {
+        setReplicaId(other.getReplicaId());
+      }
+      if (other.hasClock()) {
+        mergeClock(other.getClock());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -846,6 +972,18 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000080;
               break;
             } // case 72
+            case 81: {
+              replicaId_ = input.readFixed64();
+              bitField0_ |= 0x00000100;
+              break;
+            } // case 81
+            case 90: {
+              input.readMessage(
+                  internalGetClockFieldBuilder().getBuilder(),
+                  extensionRegistry);
+              bitField0_ |= 0x00000200;
+              break;
+            } // case 90
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1713,6 +1851,230 @@ private static final long serialVersionUID = 0L;
       damaged_ = false;
       onChanged();
       return this;
+    }
+
+    private long replicaId_ ;
+    /**
+     * <pre>
+     * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+     * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+     * </pre>
+     *
+     * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+     * @return Whether the replicaId field is set.
+     */
+    @java.lang.Override
+    public boolean hasReplicaId() {
+      return ((bitField0_ & 0x00000100) != 0);
+    }
+    /**
+     * <pre>
+     * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+     * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+     * </pre>
+     *
+     * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+     * @return The replicaId.
+     */
+    @java.lang.Override
+    public long getReplicaId() {
+      return replicaId_;
+    }
+    /**
+     * <pre>
+     * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+     * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+     * </pre>
+     *
+     * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+     * @param value The replicaId to set.
+     * @return This builder for chaining.
+     */
+    public Builder setReplicaId(long value) {
+
+      replicaId_ = value;
+      bitField0_ |= 0x00000100;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+     * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+     * </pre>
+     *
+     * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearReplicaId() {
+      bitField0_ = (bitField0_ & ~0x00000100);
+      replicaId_ = 0L;
+      onChanged();
+      return this;
+    }
+
+    private io.kindred.v1.VectorClock clock_;
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.VectorClock, io.kindred.v1.VectorClock.Builder, io.kindred.v1.VectorClockOrBuilder> clockBuilder_;
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     * @return Whether the clock field is set.
+     */
+    public boolean hasClock() {
+      return ((bitField0_ & 0x00000200) != 0);
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     * @return The clock.
+     */
+    public io.kindred.v1.VectorClock getClock() {
+      if (clockBuilder_ == null) {
+        return clock_ == null ? io.kindred.v1.VectorClock.getDefaultInstance() : clock_;
+      } else {
+        return clockBuilder_.getMessage();
+      }
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    public Builder setClock(io.kindred.v1.VectorClock value) {
+      if (clockBuilder_ == null) {
+        java.util.Objects.requireNonNull(value);
+        clock_ = value;
+      } else {
+        clockBuilder_.setMessage(value);
+      }
+      bitField0_ |= 0x00000200;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    public Builder setClock(
+        io.kindred.v1.VectorClock.Builder builderForValue) {
+      if (clockBuilder_ == null) {
+        clock_ = builderForValue.build();
+      } else {
+        clockBuilder_.setMessage(builderForValue.build());
+      }
+      bitField0_ |= 0x00000200;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    public Builder mergeClock(io.kindred.v1.VectorClock value) {
+      if (clockBuilder_ == null) {
+        if (((bitField0_ & 0x00000200) != 0) &&
+          clock_ != null &&
+          clock_ != io.kindred.v1.VectorClock.getDefaultInstance()) {
+          getClockBuilder().mergeFrom(value);
+        } else {
+          clock_ = value;
+        }
+      } else {
+        clockBuilder_.mergeFrom(value);
+      }
+      if (clock_ != null) {
+        bitField0_ |= 0x00000200;
+        onChanged();
+      }
+      return this;
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    public Builder clearClock() {
+      bitField0_ = (bitField0_ & ~0x00000200);
+      clock_ = null;
+      if (clockBuilder_ != null) {
+        clockBuilder_.dispose();
+        clockBuilder_ = null;
+      }
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    public io.kindred.v1.VectorClock.Builder getClockBuilder() {
+      bitField0_ |= 0x00000200;
+      onChanged();
+      return internalGetClockFieldBuilder().getBuilder();
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    public io.kindred.v1.VectorClockOrBuilder getClockOrBuilder() {
+      if (clockBuilder_ != null) {
+        return clockBuilder_.getMessageOrBuilder();
+      } else {
+        return clock_ == null ?
+            io.kindred.v1.VectorClock.getDefaultInstance() : clock_;
+      }
+    }
+    /**
+     * <pre>
+     * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+     * compacted, and covers all writes of its replica up to and including its epoch.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+     */
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.VectorClock, io.kindred.v1.VectorClock.Builder, io.kindred.v1.VectorClockOrBuilder> 
+        internalGetClockFieldBuilder() {
+      if (clockBuilder_ == null) {
+        clockBuilder_ = new com.google.protobuf.SingleFieldBuilder<
+            io.kindred.v1.VectorClock, io.kindred.v1.VectorClock.Builder, io.kindred.v1.VectorClockOrBuilder>(
+                getClock(),
+                getParentForChildren(),
+                isClean());
+        clock_ = null;
+      }
+      return clockBuilder_;
     }
 
     // @@protoc_insertion_point(builder_scope:kindred.v1.ReplicaView)

@@ -170,4 +170,55 @@ public interface ReplicaViewOrBuilder extends
    * @return The damaged.
    */
   boolean getDamaged();
+
+  /**
+   * <pre>
+   * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+   * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+   * </pre>
+   *
+   * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+   * @return Whether the replicaId field is set.
+   */
+  boolean hasReplicaId();
+  /**
+   * <pre>
+   * The `Dot.replica` of the writes that the node coordinates. Only the lower 43 bits identify the node's store, so
+   * ignore the other bits when you compare IDs. It is unset if the responding node doesn't know the ID.
+   * </pre>
+   *
+   * <code>optional fixed64 replica_id = 10 [json_name = "replicaId"];</code>
+   * @return The replicaId.
+   */
+  long getReplicaId();
+
+  /**
+   * <pre>
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+   * @return Whether the clock field is set.
+   */
+  boolean hasClock();
+  /**
+   * <pre>
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+   * @return The clock.
+   */
+  io.kindred.v1.VectorClock getClock();
+  /**
+   * <pre>
+   * The vector clock of the whole record. It is unset if the node has no record. An entry with the counter 2^53 - 1 is
+   * compacted, and covers all writes of its replica up to and including its epoch.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.VectorClock clock = 11 [json_name = "clock"];</code>
+   */
+  io.kindred.v1.VectorClockOrBuilder getClockOrBuilder();
 }
