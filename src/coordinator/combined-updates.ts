@@ -14,6 +14,7 @@ import { RenewedMap } from '../core/renewed-map.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { nameOf } from '../env/key-name.ts';
+import { sharesWork } from '../observe/tracing/span.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatingReplica } from './replica-client.ts';
 import {
@@ -60,6 +61,7 @@ const none: readonly never[] = [];
 
 export class CombinedUpdates {
   readonly #parts: ReplicatedWriteDependencies;
+  readonly #partsFor: (operation: WriteOperation) => ReplicatedWriteDependencies;
   readonly #keys = new RenewedMap<string, BusyKey>();
   readonly #storing = new SharedWait<BusyKey>((key) => {
     key.storing--;
@@ -69,8 +71,13 @@ export class CombinedUpdates {
   });
   readonly #deadlines: Deadlines<WaitingUpdate>;
 
-  constructor(parts: ReplicatedWriteDependencies) {
+  /** `partsFor` returns the dependencies for one operation, which record spans if it is sampled. */
+  constructor(
+    parts: ReplicatedWriteDependencies,
+    partsFor: (operation: WriteOperation) => ReplicatedWriteDependencies,
+  ) {
     this.#parts = parts;
+    this.#partsFor = partsFor;
     this.#deadlines = new Deadlines(parts.env, (update) => this.#onDeadline(update));
   }
 
@@ -89,7 +96,8 @@ export class CombinedUpdates {
   async #begin(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
     let joined: readonly WaitingUpdate[] = none;
     const name = nameOf(operation.recordKey);
-    const { replica } = this.#parts;
+    const parts = this.#partsFor(operation);
+    const { replica } = parts;
     const together: CoordinatingReplica = {
       corruptionOf: (recordKey) => replica.corruptionOf(recordKey),
       prepare: () => replica.prepare(),
@@ -102,6 +110,7 @@ export class CombinedUpdates {
         const made = outcome.kind === 'written' ? (outcome.made ?? none) : none;
         for (const [index, update] of others.entries()) update.made = made[index + 1];
         joined = others.filter((update) => update.made !== undefined);
+        for (const update of joined) update.operation.span?.set(sharesWork);
         this.#follow(operation, others, queued);
         if (outcome.kind !== 'written' || made[0] === undefined) return queued;
         // Respond with the value right after this update was applied, excluding the later updates in the batch.
@@ -109,11 +118,7 @@ export class CombinedUpdates {
       },
     };
     try {
-      const response = await new ReplicatedWrite(
-        { ...this.#parts, replica: together },
-        operation,
-        plan,
-      ).run();
+      const response = await new ReplicatedWrite({ ...parts, replica: together }, operation, plan).run();
       for (const update of joined) this.#end(update).resolve({ ...response, ...update.made });
       return response;
     } catch (error) {

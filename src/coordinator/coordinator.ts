@@ -39,6 +39,7 @@ import {
   type WritePlan,
 } from './replicated-write.ts';
 import { SharedReads } from './shared-reads.ts';
+import { tracedClients, tracedHints, tracedMetrics, tracedReplica } from './traced-parts.ts';
 
 export interface CoordinatorDependencies
   extends Omit<ReadRepairDependencies, 'lists'>,
@@ -47,13 +48,16 @@ export interface CoordinatorDependencies
   readonly hints: HintedWrites;
 }
 
+type Parts = CoordinatorDependencies & ReplicatedWriteDependencies;
+
 const none: readonly NodeId[] = [];
 
 export class Coordinator implements Coordination {
   readonly #reads: ReadCoordinator;
   readonly #sharedReads: SharedReads;
   readonly #updates: CombinedUpdates;
-  readonly #deps: CoordinatorDependencies & ReplicatedWriteDependencies & { readonly repairs: ReadRepair };
+  readonly #options: ReadCoordinatorOptions;
+  readonly #deps: Parts & { readonly repairs: ReadRepair };
 
   constructor(dependencies: CoordinatorDependencies, options: ReadCoordinatorOptions & ReadRepairOptions) {
     const lists = new PreferenceLists(dependencies);
@@ -62,13 +66,34 @@ export class Coordinator implements Coordination {
     const storing = new SharedWait<ReplicatedWrite>((write, error) => write.diskResponded(error));
     const deadlines = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.onDeadline());
     this.#deps = { ...dependencies, lists, repairs, replan, storing, deadlines };
+    this.#options = options;
     this.#reads = new ReadCoordinator(this.#deps, options);
     this.#sharedReads = new SharedReads({
       env: dependencies.env,
-      read: (operation) => this.#reads.read(operation),
+      read: (operation) => this.#readsFor(operation).read(operation),
       shared: (count) => dependencies.metrics.sharedReads.add(count),
     });
-    this.#updates = new CombinedUpdates(this.#deps);
+    this.#updates = new CombinedUpdates(this.#deps, (operation) => this.#partsFor(operation));
+  }
+
+  /** Returns the dependencies for one operation. If it is sampled, they record spans. */
+  #partsFor({ span }: ReadOperation | WriteOperation): Parts {
+    const deps = this.#deps;
+    if (span === undefined) return deps;
+    return {
+      ...deps,
+      clientOf: tracedClients(deps.clientOf, span),
+      replica: tracedReplica(deps.replica, span),
+      hints: tracedHints(deps.hints, span),
+      metrics: tracedMetrics(deps.metrics, span),
+      repairs: deps.repairs.traced(span),
+    };
+  }
+
+  #readsFor(operation: ReadOperation): ReadCoordinator {
+    return operation.span === undefined
+      ? this.#reads
+      : new ReadCoordinator(this.#partsFor(operation), this.#options);
   }
 
   read(operation: ReadOperation): Promise<ReadResult> {
@@ -90,7 +115,7 @@ export class Coordinator implements Coordination {
     if (!plan.placed.coordinatingReplicas.includes(this.#deps.self)) return this.#passOn(operation, plan);
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
-      : new ReplicatedWrite(this.#deps, operation, plan).run();
+      : new ReplicatedWrite(this.#partsFor(operation), operation, plan).run();
   }
 
   /** Forwards the write to a coordinating replica. If none accepts it, falls back to hints if the write allows that. */
@@ -98,17 +123,18 @@ export class Coordinator implements Coordination {
     operation: WriteOperation,
     { placed, groups, fallbacks, mayActAsFallback }: WritePlan,
   ): Promise<WriteResult | MisplacedWrite> {
+    const parts = this.#partsFor(operation);
     const required = mostResponses(groups);
     const replicasUp = this.#deps.lists.up(placed.coordinatingReplicas);
     if (replicasUp.length > 0) {
-      const forwarded = await forwardWrite(operation, replicasUp, { required, placed }, this.#deps);
+      const forwarded = await forwardWrite(operation, replicasUp, { required, placed }, parts);
       if (forwarded.kind === 'forwarded') return forwarded;
       if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
         return { kind: 'misplaced', placed };
       if (!mayActAsFallback || 1 + fallbacks.length < required)
         throw notForwarded(forwarded.failures, required);
     }
-    return new HintsOnlyWrite(this.#deps, operation, { placed, fallbacks, required }).run();
+    return new HintsOnlyWrite(parts, operation, { placed, fallbacks, required }).run();
   }
 
   /** Plans a write. For a new write, throws OperationError if too few nodes are up. A write in progress skips that check. */
@@ -136,7 +162,7 @@ export class Coordinator implements Coordination {
   }
 
   findWrite(operation: ReadOperation, requestId: Uint8Array): Promise<WriteOutcomeResult> {
-    return this.#reads.findWrite(operation, requestId);
+    return this.#readsFor(operation).findWrite(operation, requestId);
   }
 
   inspect(recordKey: Uint8Array, { name }: Bucket, deadlineMs: number): Promise<readonly ReplicaView[]> {

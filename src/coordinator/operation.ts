@@ -7,6 +7,7 @@ import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency
 import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket, Durability, Handoff } from '../core/layout/bucket.ts';
+import type { Span } from '../observe/tracing/span.ts';
 
 export interface ReadOperation {
   readonly bucket: Bucket;
@@ -18,6 +19,8 @@ export interface ReadOperation {
   readonly minContext: CausalContext | undefined;
   /** The client's deadline minus a margin for sending the response, in monotonic milliseconds. */
   readonly deadlineMs: number;
+  /** The operation's span, if the request is sampled. */
+  readonly span?: Span | undefined;
 }
 
 export interface ReadReport {
@@ -49,6 +52,8 @@ export interface WriteOperation {
   readonly encodeForwarded: () => Uint8Array;
   /** The sender's map version, if the write was forwarded here. It can be forwarded again only if the map version differs. */
   readonly forwardedUnder: number | undefined;
+  /** The operation's span, if the request is sampled. */
+  readonly span?: Span | undefined;
 }
 
 export interface WriteReport {

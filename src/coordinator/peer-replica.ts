@@ -4,9 +4,11 @@ import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
 import { type NodeId, replicaId } from '../core/identity.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestFailure, typedOutcome } from '../peer-link/peer-request.ts';
+import { tracedLink } from '../peer-link/traced-calls.ts';
 import {
   digestLength,
   digestName,
@@ -35,6 +37,11 @@ export class PeerReplica implements ReplicaClient {
   constructor(node: NodeId, link: Pick<PeerLink, 'call'>) {
     this.node = node;
     this.#link = link;
+  }
+
+  /** Returns a client whose calls are children of `span`. */
+  traced(span: Span): PeerReplica {
+    return new PeerReplica(this.node, tracedLink(this.#link, this.node, span));
   }
 
   read(

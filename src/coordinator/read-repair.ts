@@ -13,11 +13,13 @@ import {
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { endAfter, type Span } from '../observe/tracing/span.ts';
 import { findWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';
 import { type ReadAttempt, ReadRun, type ReadRunOptions, type ReadRunResult } from './read-run.ts';
 import { RepairBacklog } from './repair-backlog.ts';
 import type { CoordinatorParts } from './replica-client.ts';
+import { tracedClients } from './traced-parts.ts';
 
 export interface ReadRepairDependencies extends CoordinatorParts {
   /** Rate-limits background repairs. */
@@ -56,17 +58,32 @@ const repairMs = 5_000;
 const findShare = 0.25;
 const nothingLearned: RepairOutcome = { restorable: false, isLost: false, hasQuorum: false };
 
+export type Repairs = Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
+
 export class ReadRepair {
   readonly #deps: ReadRepairDependencies;
   readonly #backlog: RepairBacklog;
 
   constructor(dependencies: ReadRepairDependencies, { repairsMax }: ReadRepairOptions) {
     this.#deps = dependencies;
-    this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey }) => {
+    this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey, span: parent }) => {
       // Throttle by key count, not by bytes. A repair's size is unknown until it finishes, and few repairs run concurrently.
       await dependencies.repairThrottle.take(1, 0);
-      await this.now(bucket, recordKey, Number.POSITIVE_INFINITY);
+      const span = parent?.child('read repair');
+      const repairs = span === undefined ? this : this.traced(span);
+      await endAfter(span, repairs.now(bucket, recordKey, Number.POSITIVE_INFINITY));
     });
+  }
+
+  /** Returns a view whose repairs are children of `span`. */
+  traced(span: Span): Repairs {
+    const clientOf = tracedClients(this.#deps.clientOf, span);
+    const traced = new ReadRepair({ ...this.#deps, clientOf }, { repairsMax: 0 });
+    return {
+      now: (...call) => traced.now(...call),
+      catchUp: (...call) => traced.catchUp(...call),
+      later: (bucket, recordKey) => this.later(bucket, recordKey, span),
+    };
   }
 
   /** The number of queued or running background repairs. */
@@ -75,10 +92,10 @@ export class ReadRepair {
   }
 
   /** Schedules a background repair of the key. */
-  later(bucket: Bucket, recordKey: Uint8Array): void {
+  later(bucket: Bucket, recordKey: Uint8Array, span?: Span): void {
     // This fault injection is safe because a full backlog also drops repairs. The next read detects any divergence.
     if (this.#deps.env.rarePath('repair-backlog-full')) return;
-    this.#backlog.add({ bucket, recordKey });
+    this.#backlog.add({ bucket, recordKey, span });
   }
 
   /** Repairs the replicas that are reachable before the deadline. Never rejects, because the next read tries again. */

@@ -2,10 +2,13 @@
 
 import { mapKeyOf } from '../core/bytes.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import type { Span } from '../observe/tracing/span.ts';
 
 export interface RepairKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
+  /** The span of the operation that asked for the repair, if it is sampled. */
+  readonly span?: Span | undefined;
 }
 
 const runningMax = 16;

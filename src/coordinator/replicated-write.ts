@@ -22,7 +22,7 @@ import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
-import type { ReadRepair, RepairOutcome } from './read-repair.ts';
+import type { RepairOutcome, Repairs } from './read-repair.ts';
 import {
   type CoordinatingReplica,
   type CoordinatorParts,
@@ -66,7 +66,7 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
   readonly replan: (operation: WriteOperation) => WritePlan;
   readonly replica: CoordinatingReplica;
   readonly hints: LeftHints;
-  readonly repairs: Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
+  readonly repairs: Repairs;
   /** The writes that are waiting for the local disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
   /** Tracks the deadlines of the writes that haven't succeeded or failed yet. */

@@ -8,6 +8,7 @@ import { areSameStrengths } from '../core/coordinator/consistency-level.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
+import { sharesWork } from '../observe/tracing/span.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 
 export interface SharedReadsDependencies {
@@ -61,6 +62,7 @@ export class SharedReads {
     if (key.waiting === undefined) return this.#wait(key, operation);
     if (!areAlike(key.waiting.operation, operation)) return this.#begin(key, operation);
     key.waiting.count++;
+    operation.span?.set(sharesWork);
     return key.waiting.response.promise;
   }
 

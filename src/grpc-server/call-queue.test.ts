@@ -15,6 +15,7 @@ const text = {
 };
 const method: Method = {
   name: 'Get',
+  fullName: 'test.Service/Get',
   writes: false,
   watches: false,
   alwaysOn: false,

@@ -5,6 +5,8 @@ import type { MessageType } from './service.ts';
 
 export interface Method {
   readonly name: string;
+  /** For example, `kindred.v1.KeyValueService/Get`. */
+  readonly fullName: string;
   readonly writes: boolean;
   /** True if the response stream stays open until the client ends it. */
   readonly watches: boolean;

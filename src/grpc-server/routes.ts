@@ -38,6 +38,7 @@ export function routesOf(
     const handler = handlers[key];
     const method: Method = {
       name: described.name,
+      fullName: `${definition.fullName}/${described.name}`,
       writes: writes.has(described.name),
       watches: watches.has(described.name),
       alwaysOn,

@@ -7,6 +7,7 @@ import type { CallerRights } from '../core/access/caller-rights.ts';
 import type { Permission } from '../core/access/permission.ts';
 import type { Caller } from '../core/tls/caller.ts';
 import type { ItemStatus } from '../gen/kindred/v1/types.ts';
+import type { Span } from '../observe/tracing/span.ts';
 
 /** A generated message type (ts-proto). */
 export interface MessageType<T> {
@@ -52,6 +53,8 @@ export interface Call {
   readonly address: string | undefined;
   /** The caller's rights, or undefined if access control is not configured, in which case everything is allowed. */
   readonly rights: CallerRights | undefined;
+  /** The call's span, if it is sampled. A bidirectional stream has none. */
+  readonly span?: Span | undefined;
 }
 
 export interface StreamingCall<Response> extends Call {

@@ -27,8 +27,10 @@ import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
 import { type KeyLed, type LeadKey, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { endAfter, type Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
+import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
@@ -166,7 +168,7 @@ export class KeyCoordinator implements KeyOperations {
 
   async #read(operation: KeyOperation): Promise<KeyResult | undefined> {
     const key = this.keyOf(operation.recordKey, operation.bucket.replication);
-    const read = await readQuorum(this.#deps, key, operation.seenRevision);
+    const read = await readQuorum(this.#deps, key, operation.seenRevision, operation.span);
     if (read === undefined) return undefined;
     // Skip the expiry check for reads that only look up a request ID. Their caller has already contacted the leader.
     const isLookup = operation.seenRevision !== undefined || operation.isRepaired === true;
@@ -215,7 +217,7 @@ export class KeyCoordinator implements KeyOperations {
       const { replaces, relay } = route;
       const encoded = operation.encodeForwarded();
       const call = { operation: encoded, key: nothing, damagedStore: 0, damage: 0, replaces, relay };
-      const led = await this.#askLeader(key, route, call, deadlineMs);
+      const led = await this.#askLeader(key, route, call, deadlineMs, operation.span);
       switch (led.kind) {
         case 'led':
           return { kind: 'forwarded', result: led.result };
@@ -237,11 +239,12 @@ export class KeyCoordinator implements KeyOperations {
   /** Executes the operation if this node is or can become the key's leader. */
   async #leadHere(operation: KeyOperation, key: AskedKey, replaces: number): Promise<LedHere> {
     const { leaders, env, self } = this.#deps;
-    const { request, deadlineMs } = operation;
+    const { request, deadlineMs, span } = operation;
     const partition = leaders.of(key);
-    const lead = partition.readyNow ?? (await partition.ready(replaces));
+    const lead =
+      partition.readyNow ?? (await endAfter(span?.child('find leader'), partition.ready(replaces)));
     if (!(lead instanceof Leadership)) return { kind: 'not-leading', leader: lead };
-    const progress: RequestProgress = { acked: 0, hasReachedMajority: false };
+    const progress: RequestProgress = { acked: 0, hasReachedMajority: false, span };
     const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest> =>
       serveRequest(round, ledKey, request, leaders.clockOf(key));
     let served: ServedRequest;
@@ -298,6 +301,7 @@ export class KeyCoordinator implements KeyOperations {
     route: LeaderRoute,
     value: LeadKey,
     deadlineMs: number,
+    span?: Span,
   ): Promise<Led<Uint8Array>> {
     const { env, peers, layout } = this.#deps;
     const { node } = route;
@@ -317,7 +321,8 @@ export class KeyCoordinator implements KeyOperations {
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
         resolve(led);
       };
-      peers.link(node).call({ $case: 'leadKey', value }, timeoutMs, responded, layout.version);
+      const link = tracedLink(peers.link(node), node, span);
+      link.call({ $case: 'leadKey', value }, timeoutMs, responded, layout.version);
     });
   }
 

@@ -2,6 +2,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
+import type { Span } from '../observe/tracing/span.ts';
 
 /** Routing details of an operation that a peer forwarded to this node as the key's leader. See `LeaderRoute`. */
 export interface PassedOn {
@@ -29,6 +30,8 @@ export interface KeyOperation {
   readonly isRepaired?: boolean;
   /** Reads only. If true, the leader must serve the read, because it knows about uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
+  /** The operation's span, if the request is sampled. */
+  readonly span?: Span | undefined;
 }
 
 export interface KeyReport {

@@ -20,6 +20,7 @@ import {
   OwnerAnswer_Kind,
 } from '../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Span } from '../observe/tracing/span.ts';
 import type { ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';
@@ -43,6 +44,7 @@ export interface LinearizableCallsDependencies {
     timeoutMs: number,
     placedBy: number,
     leads: PassedOn,
+    span: Span | undefined,
   ) => Promise<Uint8Array>;
 }
 
@@ -83,7 +85,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
       const reply = wired(outcome);
       return stored === undefined ? reply : { reply, after: stored };
     },
-    leadKey: async (call, { deadlineMs, placedBy }) => {
+    leadKey: async (call, { deadlineMs, placedBy, span }) => {
       const { operation, replaces, relay } = call;
       if (operation.length === 0) {
         // Copy the key, which aliases the received frame.
@@ -92,7 +94,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
       }
       const timeoutMs = deadlineMs - env.clock.monotonicMs();
       try {
-        return led(await executeOperation(operation, timeoutMs, placedBy, { replaces, relay }));
+        return led(await executeOperation(operation, timeoutMs, placedBy, { replaces, relay }, span));
       } catch (error) {
         if (!(error instanceof NotLeadingError)) throw error;
         return notLed(error.leader);

@@ -6,7 +6,9 @@ import type { NodeId } from '../core/identity.ts';
 import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from '../core/linearizable/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
+import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { askPeer } from './peer-owner.ts';
 
@@ -64,12 +66,19 @@ export class OwnerClient {
   }
 
   /** Calls `done` exactly once, possibly synchronously. `placedBy` is the version of the map that lists the node as a replica. */
-  ask(node: NodeId, asked: AskedOwner, timeoutMs: number, done: Respond, placedBy: number): void {
-    if (node === this.#deps.self) this.#askSelf(asked, done, placedBy);
-    else askPeer(this.#deps.peers.link(node), asked, timeoutMs, done, placedBy);
+  ask(
+    node: NodeId,
+    asked: AskedOwner,
+    timeoutMs: number,
+    done: Respond,
+    placedBy: number,
+    span?: Span,
+  ): void {
+    if (node === this.#deps.self) this.#askSelf(asked, done, placedBy, span);
+    else askPeer(tracedLink(this.#deps.peers.link(node), node, span), asked, timeoutMs, done, placedBy);
   }
 
-  #askSelf({ key, store, query }: AskedOwner, done: Respond, placedBy: number): void {
+  #askSelf({ key, store, query }: AskedOwner, done: Respond, placedBy: number, span: Span | undefined): void {
     const { records, layout } = this.#deps;
     if (placedBy !== layout.serving || store !== this.#deps.store) {
       done(placedBy === layout.serving ? { kind: 'other-store' } : wrongLayout);
@@ -84,6 +93,7 @@ export class OwnerClient {
       done(lost);
       return;
     }
+    if (span !== undefined) traceDiskWrite(span, queued.stored, true);
     if (queued.stored === undefined) done(queued.outcome);
     else this.#storing.add(queued.stored, { done, response: queued.outcome });
   }

@@ -16,6 +16,7 @@ import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Clock } from '../env/env.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerClient } from './owner-client.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
@@ -41,6 +42,8 @@ export interface OwnersQueryOptions {
   readonly onCorrupt: (corruption: ReportedCorruption) => void;
   /** Called when the request fails on the local store. A synchronous failure is reported before peers are contacted. */
   readonly onOwnFailure: () => void;
+  /** The operation's span, if the request is sampled. */
+  readonly span?: Span | undefined;
 }
 
 /** The states that the acceptors returned, or undefined if too few of them responded in time. */
@@ -96,12 +99,19 @@ export class OwnersQuery {
 
   #ask(store: number, node: NodeId): void {
     const { client, layout, clock } = this.#parts;
-    const { key, queryOf, deadlineMs } = this.#options;
+    const { key, queryOf, deadlineMs, span } = this.#options;
     this.#open++;
     const { version } = layout;
     const timeoutMs = Math.max(1, deadlineMs - clock.monotonicMs());
     const asked = { key, store, query: queryOf(store) };
-    client.ask(node, asked, timeoutMs, (response) => this.#hear(store, node, response, version), version);
+    client.ask(
+      node,
+      asked,
+      timeoutMs,
+      (response) => this.#hear(store, node, response, version),
+      version,
+      span,
+    );
   }
 
   #hear(store: number, node: NodeId, response: AskedResponse, placedBy: number): void {

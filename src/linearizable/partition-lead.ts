@@ -13,6 +13,7 @@ import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
 import type { LinearizableMetrics } from '../observe/linearizable-metrics.ts';
+import { type Span, sharesWork } from '../observe/tracing/span.ts';
 import { Candidacy, type CandidacyParts, type Query } from './candidacy.ts';
 import type { KeyWaits } from './key-waits.ts';
 import { OwnersQuery, type OwnersQueryParts, type Shown } from './owners-query.ts';
@@ -54,6 +55,8 @@ export interface RequestProgress {
   /** The number of acceptors that had completed the query when it ended. */
   acked: number;
   hasReachedMajority: boolean;
+  /** The parent of the spans of the request's queries, if it is sampled. */
+  readonly span?: Span | undefined;
 }
 
 /** A leader steps down if it can't reach a majority for this long, and then stays out of elections for the same period. */
@@ -285,6 +288,7 @@ export class PartitionLead {
         needs,
         queryOf,
         deadlineMs,
+        span: progress?.span,
         onRejected: (round, leader, owner) => {
           this.#rejected(round, leader);
           onRejected?.(round, leader, owner);
@@ -316,6 +320,7 @@ export class PartitionLead {
   #execute(work: LedWork, call: OwnersCall, goOn: (shown: Shown) => void): void {
     const { lead, led, key, deadlineMs, progress } = work;
     if (call.kind === 'wait') {
+      progress.span?.set(sharesWork);
       this.#parts.waits.add(led, call.stamp, deadlineMs, (acked) => {
         if (acked !== undefined) progress.acked = acked;
         goOn(acked !== undefined && this.present === lead ? [] : undefined);

@@ -8,6 +8,7 @@ import { newestOf, type ShownState, stateOf } from '../core/linearizable/key-agr
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { allOwners, isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey, AskedResponse } from '../core/linearizable/owner-query.ts';
+import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerPeers } from './owner-client.ts';
 import { type OwnersQueryParts, shownState } from './owners-query.ts';
 
@@ -28,6 +29,7 @@ export function readQuorum(
   parts: QuorumReadParts,
   key: AskedKey,
   seenRevision?: number,
+  span?: Span,
 ): Promise<QuorumRead | undefined> {
   const { owners, self, peers, client, layout } = parts;
   const groups = owners.groupsOf(key);
@@ -64,7 +66,7 @@ export function readQuorum(
     for (const [at, { store, node }] of nearest.slice(0, count).entries()) {
       const isStampEnough = at > 0 && seenRevision === undefined;
       const query = { kind: 'show', round: 0, isStampEnough } as const;
-      client.ask(node, { key, store, query }, timeoutMs, (response) => hear(store, response), version);
+      client.ask(node, { key, store, query }, timeoutMs, (response) => hear(store, response), version, span);
     }
   });
 }

@@ -9,6 +9,7 @@ import { Admission } from '../grpc-server/admission.ts';
 import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Logger, silentLogger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
+import type { Tracer } from '../observe/tracing/span.ts';
 import { BackgroundWork } from '../repair/background-work.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
@@ -18,6 +19,8 @@ export interface Foundation {
   readonly env: Env;
   readonly log: Logger;
   readonly metrics: Metrics;
+  /** `undefined` if tracing is off. */
+  readonly tracer: Tracer | undefined;
   readonly layout: ClusterLayout;
   /**
    * Hashes record keys. It caches the last result, because the local replica hashes the same key right after the coordinator does.
@@ -44,6 +47,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
     env,
     log,
     metrics,
+    tracer: overrides.tracer,
     security: securePorts(config, {
       env,
       log,

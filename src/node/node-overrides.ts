@@ -6,6 +6,7 @@ import type { Network } from '../env/network.ts';
 import type { startServer } from '../grpc-server/server.ts';
 import type { startHttp } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
+import type { Tracer } from '../observe/tracing/span.ts';
 import type { EpochClosingOptions } from '../repair/epoch-closing.ts';
 import type { Quarantine } from '../storage/data-directory/quarantine.ts';
 import type { OpenEngine } from '../storage/engine.ts';
@@ -23,6 +24,8 @@ export interface NodeOverrides {
   readonly openHttpPort?: OpenHttpPort;
   /** By default, nothing is logged. */
   readonly log?: Logger;
+  /** By default, nothing is traced. */
+  readonly tracer?: Tracer | undefined;
   /** The newest storage format that the node can read. Tests set it to imitate a later release. */
   readonly newestFormat?: number;
   /** Controls vector clock compaction. By default, it uses the tombstone grace period. */

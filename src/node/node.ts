@@ -186,6 +186,7 @@ export class Node {
         descriptors,
         gate: this.#parts.security?.clients,
         access: this.#parts.access.control,
+        tracer: this.#parts.tracer,
         reportIncident: this.#parts.reportIncident,
         refused: (method, code, reason) =>
           this.metrics.requestRejected(method, codeText(code), reasonText(reason)),

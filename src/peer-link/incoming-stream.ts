@@ -212,7 +212,10 @@ export class IncomingStream {
     this.#reply(id, replicaError(ReplicaError_Kind.KIND_WRONG_LAYOUT, message, ours));
   }
 
-  #start({ id, timeoutMs, call }: ReplicaCall, { receivedMs, arrivedMs, placedBy }: ReceivedFrame): void {
+  #start(
+    { id, timeoutMs, call, trace }: ReplicaCall,
+    { receivedMs, arrivedMs, placedBy }: ReceivedFrame,
+  ): void {
     if (call === undefined || this.#deps.handlers[call.$case] === undefined) {
       this.#reply(
         id,
@@ -256,7 +259,7 @@ export class IncomingStream {
     const handler = handlers[call.$case] as PeerCallHandler<CallBody['value'], PeerResponse>;
     let response: PeerResponse | Promise<PeerResponse>;
     try {
-      response = handler(call.value, { node: this.caller?.nodeId ?? '', deadlineMs, placedBy });
+      response = handler(call.value, { node: this.caller?.nodeId ?? '', deadlineMs, placedBy, trace });
     } catch (error) {
       response = this.#failed(error);
     }

@@ -16,8 +16,9 @@ import {
   ExchangeResponse,
   type Hello,
   type ReplicaReply,
+  type TraceContext,
 } from '../gen/kindred/peer/v1/peer.ts';
-import { encodeCalls } from './call-frames.ts';
+import { encodeCalls, traceBytes } from './call-frames.ts';
 import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility } from './compatibility.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
@@ -46,6 +47,7 @@ interface Call {
   timeoutMs: number;
   /** The call's body. It's cleared once the call is sent, so that payloads don't stay in memory while a peer is slow. */
   call: CallBody | undefined;
+  readonly trace: TraceContext | undefined;
   readonly isRead: boolean;
   readonly bytes: number;
   readonly startedMs: number;
@@ -197,13 +199,14 @@ export class PeerLink {
     timeoutMs: number,
     callback: (outcome: CallOutcome) => void,
     placedBy: number = this.#deps.layoutVersion(),
+    trace?: TraceContext,
   ): void {
     assert(timeoutMs >= 0, 'the timeout of a call must not be negative');
     assert(
       this.#options.channel === 'background' || !peerCalls[body.$case].background,
       'background calls must use the background channel',
     );
-    const bytes = callBytes(body);
+    const bytes = callBytes(body) + traceBytes(trace);
     const rejection = this.#rejectionOf(bytes);
     if (rejection !== undefined) {
       this.#fail(callback, { kind: 'not-sent', reason: rejection });
@@ -216,6 +219,7 @@ export class PeerLink {
       id,
       timeoutMs,
       call: body,
+      trace,
       isRead: body.$case === 'read',
       bytes,
       startedMs,

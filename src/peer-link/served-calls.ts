@@ -1,6 +1,7 @@
 /** The types for serving peer calls: handlers, call contexts and limits. */
 
-import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { Hello, TraceContext } from '../gen/kindred/peer/v1/peer.ts';
+import type { Span } from '../observe/tracing/span.ts';
 import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
 import type { BatchedCallName, CallName, CallOf, OriginalCallName, ReplyBody } from './peer-calls.ts';
 
@@ -13,6 +14,10 @@ export interface CallContext {
    * The version of the cluster map that the caller used to route the call. This node was using the same map when the call started.
    */
   readonly placedBy: number;
+  /** The caller's span, if its request is sampled. */
+  readonly trace?: TraceContext | undefined;
+  /** This node's span for the call. See `tracedHandlers`. */
+  readonly span?: Span | undefined;
 }
 
 /** The part of `ClusterLayout` that is needed to serve calls. */

@@ -48,8 +48,9 @@ export class ForwardedOperations {
       run.answered(value);
       return { id, status: undefined, result: { $case: op.$case, value } as OperationResult['result'] };
     } catch (error) {
-      if (error instanceof NotLeadingError) throw error;
-      return { id, status: run.failed(error), result: undefined };
+      if (!(error instanceof NotLeadingError)) return { id, status: run.failed(error), result: undefined };
+      run.span?.end('NOT_LEADER');
+      throw error;
     }
   }
 

@@ -5,6 +5,7 @@ import type { DeadlineOptions } from '../../grpc-server/deadline.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { type Call, type Handlers, type Service, service } from '../../grpc-server/service.ts';
 import type { PassedOn } from '../../linearizable/key-operation.ts';
+import type { Span, Tracer } from '../../observe/tracing/span.ts';
 import { scan, scanPermission } from '../scan/scan.ts';
 import type { ScanDependencies, ScanningNode } from '../scan/scan-stream.ts';
 import { batchGet, batchWrite, type MutationName } from './batch.ts';
@@ -45,6 +46,7 @@ export interface KeyValueDependencies extends Omit<OperationDependencies, 'limit
   /** The admission control of the server that hosts this service. */
   readonly admission: Admission;
   readonly scans: ScanDependencies;
+  readonly tracer?: Tracer | undefined;
 }
 
 /** The client-facing service, and the entry point for operations forwarded by other nodes. */
@@ -64,6 +66,7 @@ export interface KeyValueService {
     timeoutMs: number,
     placedBy: number,
     leads?: PassedOn,
+    span?: Span,
   ) => Promise<Uint8Array>;
 }
 
@@ -71,7 +74,7 @@ export function keyValueService(
   dependencies: KeyValueDependencies,
   options: KeyValueOptions,
 ): KeyValueService {
-  const { env, admission } = dependencies;
+  const { env, admission, tracer } = dependencies;
   const { limits, pipelineOperationsMax } = options;
   const node = { ...dependencies, limits };
   const forwardedOperations = new ForwardedOperations(forwardedTable, node);
@@ -86,7 +89,7 @@ export function keyValueService(
         batchGet: (request, call) => batchGet(request, call, forwardedOperations, limits),
         batchWrite: (request, call) => batchWrite(request, call, forwardedOperations, mutations, limits),
         pipeline(call) {
-          const pipeline = new Pipeline({ env, operations: forwardedOperations, admission }, call, {
+          const pipeline = new Pipeline({ env, operations: forwardedOperations, admission, tracer }, call, {
             ...options,
             operationsMax: pipelineOperationsMax,
           });
@@ -105,13 +108,14 @@ export function keyValueService(
         ],
       },
     ),
-    async executeOperation(bytes, timeoutMs, placedBy, leads) {
+    async executeOperation(bytes, timeoutMs, placedBy, leads, span) {
       const result = await forwardedOperations.execute(Operation.decode(bytes), {
         caller: { kind: 'node', placedBy, leads },
         // Leave time for the result to reach the sender before its timeout.
         deadlineMs: env.clock.monotonicMs() + timeoutMs * 0.95,
         isRetry: false,
         fieldPrefix: '',
+        span,
       });
       return encodeMessage(OperationResult, result);
     },

@@ -45,8 +45,10 @@ import {
 import { codeText } from '../../grpc-server/status-code.ts';
 import type { KeyOperation, KeyOperations, PassedOn } from '../../linearizable/key-operation.ts';
 import type { Metrics } from '../../observe/metrics.ts';
+import type { Span } from '../../observe/tracing/span.ts';
 import { movedBytes } from '../admin/moved-bytes.ts';
 import { type NamedKey, namedKey } from './named-key.ts';
+import { type EndedOperation, endOperationSpan } from './operation-span.ts';
 import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from './request-options.ts';
 
 type Methods = KeyValueServiceDefinition['methods'];
@@ -96,6 +98,8 @@ export interface Circumstances {
    * The client's call, used for hot spot sampling. It is `undefined` for a forwarded request, which the forwarding node samples.
    */
   readonly call?: Pick<Call, 'address'> | undefined;
+  /** The span of the call that delivered the request, if it is sampled. */
+  readonly span?: Span | undefined;
 }
 
 const linearizable: Strength = { kind: 'level', level: 'linearizable' };
@@ -103,9 +107,9 @@ const linearizable: Strength = { kind: 'level', level: 'linearizable' };
 const client: Caller = { kind: 'client', rights: undefined };
 
 export function fromClient(call: Call, fieldPrefix: string): Circumstances {
-  const { deadlineMs, isRetry, rights } = call;
+  const { deadlineMs, isRetry, rights, span } = call;
   const caller = rights === undefined ? client : ({ kind: 'client', rights } as const);
-  return { caller, deadlineMs, isRetry, fieldPrefix, call };
+  return { caller, deadlineMs, isRetry, fieldPrefix, call, span };
 }
 
 /** Builds the `Circumstances` for a request that this node makes on behalf of a client that it has already authorized. */
@@ -170,6 +174,7 @@ export async function execute<Name extends OperationName>(
 export class OperationRun<Name extends OperationName> {
   readonly node: OperationDependencies;
   readonly how: Circumstances;
+  readonly span: Span | undefined;
   readonly #operation: ClientOperation<Name>;
   readonly #request: RequestOf<Name>;
   readonly #startedMs: number;
@@ -187,6 +192,11 @@ export class OperationRun<Name extends OperationName> {
     this.how = how;
     this.node = node;
     this.#startedMs = node.env.clock.monotonicMs();
+    this.span = how.span?.child(this.#method);
+  }
+
+  get #method(): string {
+    return KeyValueServiceDefinition.methods[this.#operation.name].name;
   }
 
   /**
@@ -255,6 +265,7 @@ export class OperationRun<Name extends OperationName> {
           ? undefined
           : this.node.tokens.decode(options.minContext, recordKey, 'options.min_context'),
       deadlineMs: this.how.deadlineMs,
+      span: this.span,
     };
     this.#checkTime();
     return read;
@@ -281,6 +292,7 @@ export class OperationRun<Name extends OperationName> {
       deadlineMs,
       encodeForwarded: () => encodeOperation(this.#operation.name, this.#request),
       forwardedUnder: caller.kind === 'client' ? undefined : caller.placedBy,
+      span: this.span,
     };
   }
 
@@ -298,6 +310,7 @@ export class OperationRun<Name extends OperationName> {
       deadlineMs,
       encodeForwarded: () => this.encodeWithRetryFlag(),
       passedOn: caller.kind === 'client' ? undefined : caller.leads,
+      span: this.span,
     };
   }
 
@@ -329,6 +342,7 @@ export class OperationRun<Name extends OperationName> {
     const rights = this.#rights;
     if (rights?.isCounted === true) rights.moved(this.#bucketName, movedBytes(this.#request, response));
     this.#ended('OK', '');
+    if (this.span !== undefined) endOperationSpan(this.span, this.#description, { response });
   }
 
   /** Converts an error to a status and records it in the metrics. */
@@ -347,12 +361,22 @@ export class OperationRun<Name extends OperationName> {
     const item = itemStatusOfError(prefixed(error, this.how.fieldPrefix), attempt, reportIncident);
     this.#ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
     if (isOutcomeUnknown(item)) metrics.writeOutcomeUnknown.add();
+    if (this.span !== undefined) endOperationSpan(this.span, this.#description, { failure: item });
     return item;
+  }
+
+  get #description(): EndedOperation {
+    return {
+      method: this.#method,
+      isWrite: this.#operation.kind === 'write',
+      key: this.#key,
+      level: this.#level,
+    };
   }
 
   #ended(code: string, reason: string): void {
     const { metrics, env } = this.node;
-    const method = KeyValueServiceDefinition.methods[this.#operation.name].name;
+    const method = this.#method;
     const seconds = (env.clock.monotonicMs() - this.#startedMs) / 1000;
     metrics.requestEnded(method, this.#key?.bucket.name ?? '', this.#level, code, reason, seconds);
     if (this.node.audit?.writes === true) this.#notify(method, code);

@@ -19,9 +19,11 @@ import type {
 } from '../../gen/kindred/v1/kv.ts';
 import type { ItemStatus } from '../../gen/kindred/v1/types.ts';
 import type { Admission } from '../../grpc-server/admission.ts';
+import { endCallSpan, startCallSpan, traceQueue } from '../../grpc-server/call-span.ts';
 import { type DeadlineOptions, workMs } from '../../grpc-server/deadline.ts';
 import { microsOfDuration } from '../../grpc-server/protobuf-time.ts';
 import type { DuplexCall, DuplexListener } from '../../grpc-server/service.ts';
+import type { Span, Tracer } from '../../observe/tracing/span.ts';
 import type { ForwardedOperations } from './forwarded-operation.ts';
 import { weightOfValue } from './merged-value.ts';
 import { type Circumstances, fromClient } from './operation.ts';
@@ -36,8 +38,10 @@ export interface PipelineDependencies {
   readonly env: Env;
   readonly operations: ForwardedOperations;
   readonly admission: Admission;
+  readonly tracer?: Tracer | undefined;
 }
 
+const methodName = 'kindred.v1.KeyValueService/Pipeline';
 const messageOperationsMax = 1000;
 /** The target size of a response message. Clients usually accept at most 4 MiB. */
 const messageBytesTarget = 512 * 1024;
@@ -194,27 +198,30 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
   }
 
   #start(operation: Operation, bytes: number, isRead: boolean, arrivedMs: number, nowMs: number): void {
-    const { operations, admission } = this.#deps;
+    const { operations, admission, tracer } = this.#deps;
     const { id } = operation;
+    // A stream carries the operations of many traces, so each operation has its own server span and ignores the stream's headers.
+    const span = startCallSpan(tracer, methodName, operation, arrivedMs);
+    traceQueue(span, arrivedMs);
     if (this.#shutdown) {
-      this.#push(this.#rejected(operation, { kind: 'draining' }));
+      this.#push(this.#rejected(operation, { kind: 'draining' }), span);
       return;
     }
     if (this.#ids.has(id)) {
       admission.leave(bytes);
       const problem = `operation ${id} is already in flight on this stream; use a different ID`;
-      this.#push(this.#rejected(operation, invalid('id', problem).failure));
+      this.#push(this.#rejected(operation, invalid('id', problem).failure), span);
       return;
     }
     let how: Circumstances;
     try {
-      how = this.#circumstances(operation, arrivedMs, nowMs);
+      how = this.#circumstances(operation, arrivedMs, nowMs, span);
       if (how.deadlineMs <= nowMs) {
         throw new OperationError({ kind: 'expired', outcome: isRead ? 'not-a-write' : 'not-applied' });
       }
     } catch (error) {
       admission.leave(bytes);
-      this.#push(this.#rejected(operation, failureOf(error)));
+      this.#push(this.#rejected(operation, failureOf(error)), span);
       return;
     }
     this.#ids.add(id);
@@ -228,13 +235,18 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       }
       this.#ids.delete(id);
       // Account for the result's memory first, because `leave` may admit other requests.
-      this.#push(result);
+      this.#push(result, span);
       admission.leave(bytes);
     });
   }
 
   /** Waiting uses up the client's timeout, but not the server's default or maximum timeout, which only limit the work. */
-  #circumstances(operation: Operation, arrivedMs: number, nowMs: number): Circumstances {
+  #circumstances(
+    operation: Operation,
+    arrivedMs: number,
+    nowMs: number,
+    span: Span | undefined,
+  ): Circumstances {
     const { timeout } = operation;
     let leftMs = Number.POSITIVE_INFINITY;
     if (timeout !== undefined) {
@@ -242,10 +254,11 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
       if (leftMs <= 0) throw invalid('timeout', 'must be greater than zero');
     }
     const deadlineMs = nowMs + workMs(leftMs - (nowMs - arrivedMs), this.#options);
-    return { ...fromClient(this.#call, ''), deadlineMs: Math.min(deadlineMs, this.#call.deadlineMs) };
+    return { ...fromClient(this.#call, ''), deadlineMs: Math.min(deadlineMs, this.#call.deadlineMs), span };
   }
 
-  #push(result: OperationResult): void {
+  #push(result: OperationResult, span: Span | undefined): void {
+    endCallSpan(span, result.status?.code ?? 0, result.status?.detail);
     if (this.#ended) return;
     const bytes = weightOf(result);
     this.#results.push(result);

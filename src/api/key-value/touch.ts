@@ -72,6 +72,7 @@ export const touch: ClientOperation<'touch'> = {
       // The read must reflect every write that the caller has seen.
       minContext: context,
       deadlineMs: write.deadlineMs,
+      span: write.span,
     };
     for (let attempt = 1; ; attempt++) {
       const { record } = await coordination.read(read);
@@ -115,7 +116,7 @@ export const touch: ClientOperation<'touch'> = {
 
 /** Returns the response to a retried touch, or `undefined` if no replica has seen its request ID. */
 async function replayedTouch(
-  { bucket, recordKey, strength, deadlineMs }: WriteOperation,
+  { bucket, recordKey, strength, deadlineMs, span }: WriteOperation,
   requestId: Uint8Array,
   context: CausalContext | undefined,
   { coordination, tokens, env, metrics, layoutVersion }: OperationDependencies,
@@ -129,6 +130,7 @@ async function replayedTouch(
     minContext: undefined,
     // Leave time for the touch itself in case a replica does not respond.
     deadlineMs: nowMs + (deadlineMs - nowMs) / 2,
+    span,
   };
   const found = await coordination.findWrite(read, requestId);
   if (found.kind === 'not-seen') return undefined;

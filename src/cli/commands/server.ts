@@ -120,10 +120,16 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
   const { log } = nodeLog;
   const { Node, StartAbortedError } = await import('../../node/node.ts');
   const ending = nextEnding(log, exitWithParent);
+  const { startTracing } = await import('../server/node-tracing.ts');
+  const tracing = await startTracing(config, log);
   let node: NodeType;
   try {
     const { config: joined, ...overrides } = await memberOf(config, log, ending);
-    node = await Node.start(joined, { ...overrides, log, processMetrics: true }, ending);
+    node = await Node.start(
+      joined,
+      { ...overrides, log, tracer: tracing?.tracer, processMetrics: true },
+      ending,
+    );
   } catch (error) {
     if (error instanceof StartAbortedError || (error as Error).name === 'JoinAbortedError')
       return logEnding(log, await ending);
@@ -139,7 +145,9 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
     node.removed.then((): Ending => ({ kind: 'removed' })),
   ]);
   const code = logEnding(log, end);
-  return await stopNode(node, code, log, config.timeouts.drainMs);
+  const exitCode = await stopNode(node, code, log, config.timeouts.drainMs);
+  await tracing?.close();
+  return exitCode;
 }
 
 /** Returns the member's configuration. With `--join`, first waits until the node has been added to the cluster. */

@@ -1,4 +1,5 @@
 import type { Clock, Env } from '../../env/env.ts';
+import type { Tracer } from '../../observe/tracing/span.ts';
 import type { Admission } from '../admission.ts';
 import { CallFailures, type CallFailuresDependencies } from '../call-failures.ts';
 import { CallQueue, type CallQueueOptions } from '../call-queue.ts';
@@ -14,6 +15,7 @@ export interface HandlerParts {
   readonly failures: CallFailures;
   readonly untaken: UnreadResponses;
   readonly access: CallerAccess | undefined;
+  readonly tracer: Tracer | undefined;
 }
 
 export interface HandlerDependencies extends CallFailuresDependencies {
@@ -22,13 +24,15 @@ export interface HandlerDependencies extends CallFailuresDependencies {
   readonly admission: Admission;
   /** Resolves the rights of callers. If unset, every call is allowed. */
   readonly access?: CallerAccess | undefined;
+  /** If unset, tracing is off. */
+  readonly tracer?: Tracer | undefined;
 }
 
 export function handlerParts(
   dependencies: HandlerDependencies,
   options: CallQueueOptions & CallRulesOptions,
 ): HandlerParts {
-  const { env, admission, access } = dependencies;
+  const { env, admission, access, tracer } = dependencies;
   return {
     clock: env.clock,
     queue: new CallQueue(dependencies, options),
@@ -37,5 +41,6 @@ export function handlerParts(
     failures: new CallFailures(dependencies, options),
     untaken: new UnreadResponses(dependencies, options),
     access,
+    tracer,
   };
 }

@@ -36,7 +36,7 @@ export function unaryCalls(
   { messageBytesMax }: { readonly messageBytesMax: number },
 ): ServeStream {
   return (stream, head, session) => {
-    head.plan ??= unaryPlan(head, routes) ?? 'none';
+    head.plan ??= unaryPlan(head, routes, session) ?? 'none';
     if (head.plan === 'none') others(stream, head, session);
     else stream.receiver = new UnaryCall({ stream, session, clock }, head.plan as UnaryPlan, messageBytesMax);
   };
@@ -59,6 +59,7 @@ interface UnaryPlan {
 function unaryPlan(
   { method, path, fields }: RequestHead,
   { unary, rejectUnread }: CallRoutes,
+  session: Session,
 ): UnaryPlan | undefined {
   const take = unary.get(path);
   if (take === undefined || method !== 'POST') return undefined;
@@ -103,8 +104,19 @@ function unaryPlan(
     }
   }
   if (!isGrpc) return undefined;
-  const shown = { authorization };
+  const shown = credentialsOf(session, authorization);
   return { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown, traceparent, tracestate };
+}
+
+const lastCredentials = new WeakMap<Session, PresentedCredentials>();
+
+/** Reuses a connection's credentials, so that a header that differs on every call doesn't cause the token to be checked again. */
+function credentialsOf(session: Session, authorization: string | undefined): PresentedCredentials {
+  const last = lastCredentials.get(session);
+  if (last !== undefined && last.authorization === authorization) return last;
+  const shown = { authorization };
+  lastCredentials.set(session, shown);
+  return shown;
 }
 
 /** Joins repeated headers with commas, as HTTP does. */

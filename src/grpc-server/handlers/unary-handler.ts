@@ -1,9 +1,12 @@
 /** Handles unary calls. Each call is queued, admitted, decoded and passed to the service. */
 
+import { type StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Caller } from '../../core/tls/caller.ts';
+import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
+import { endCallSpan, failCallSpan, startCallSpan, traceQueue } from '../call-span.ts';
 import { addressAt, rejectionOf, rightsOf, whenVerified } from '../caller-access.ts';
 import type { CallStream, IncomingUnaryCall, TakeUnaryCall } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
@@ -33,6 +36,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
   readonly method: string;
   readonly arrivedMs: number;
   readonly requestBytes: number;
+  readonly span: Span | undefined;
   deadlineMs = 0;
   isRetry = false;
   sinceMs = 0;
@@ -49,6 +53,9 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     this.method = method.name;
     this.arrivedMs = parts.clock.monotonicMs();
     this.requestBytes = incoming.request.length;
+    this.span = method.alwaysOn
+      ? undefined
+      : startCallSpan(parts.tracer, method.fullName, incoming, this.arrivedMs);
   }
 
   get cancelled(): boolean {
@@ -75,27 +82,41 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     return rightsOf(this.#parts.access, this.#incoming);
   }
 
+  #fail(failure: StatusObject): void {
+    failCallSpan(this.span, failure);
+    this.#incoming.fail(failure);
+  }
+
+  /** Returns true, and ends the span, if the client has stopped waiting. */
+  #endIfCancelled(): boolean {
+    if (!this.#incoming.cancelled) return false;
+    endCallSpan(this.span, status.CANCELLED);
+    return true;
+  }
+
   rejectLate(): void {
+    traceQueue(this.span, this.arrivedMs);
     const incoming = this.#incoming;
-    if (incoming.cancelled) return;
-    incoming.fail(this.#parts.failures.rejectLate(this.#method, incoming, incoming.request));
+    if (this.#endIfCancelled()) return;
+    this.#fail(this.#parts.failures.rejectLate(this.#method, incoming, incoming.request));
   }
 
   begin(): void {
+    traceQueue(this.span, this.arrivedMs);
     const incoming = this.#incoming;
-    if (incoming.cancelled) return;
+    if (this.#endIfCancelled()) return;
     const { admission, rules, failures, clock } = this.#parts;
     const method = this.#method;
     const { rights } = this;
     const rejection = rules.refusal(method, incoming, rights);
     if (rejection !== undefined) {
-      incoming.fail(failures.refuse(method, rejection, incoming, incoming.request));
+      this.#fail(failures.refuse(method, rejection, incoming, incoming.request));
       return;
     }
     const isCounted = !method.alwaysOn;
     const reserved = this.requestBytes + (method.writes ? 0 : admission.expectedResponseBytes);
     if (isCounted && !admission.enter(reserved)) {
-      incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+      this.#fail(failures.refuse(method, failures.full(), incoming, incoming.request));
       return;
     }
     this.deadlineMs = rules.giveUpMs(incoming, this.arrivedMs, false);
@@ -108,7 +129,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
     const problem = isFailure(request) ? request : rejectionOf(method.permission, request, rights);
     if (problem !== undefined) {
       if (isCounted) admission.leave(reserved);
-      incoming.fail(failures.refuse(method, problem, incoming, incoming.request));
+      this.#fail(failures.refuse(method, problem, incoming, incoming.request));
       return;
     }
     this.#handle(request as Q, this).then(
@@ -118,27 +139,27 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
       },
       (error: unknown) => {
         if (isCounted) admission.leave(reserved);
-        incoming.fail(failures.failed(method, error, incoming, incoming.request));
+        this.#fail(failures.failed(method, error, incoming, incoming.request));
       },
     );
   }
 
   #response(response: A): void {
     const incoming = this.#incoming;
-    if (incoming.cancelled) return;
+    if (this.#endIfCancelled()) return;
     const { admission, failures, untaken, clock } = this.#parts;
     const method = this.#method;
     const mayReject = !method.writes && !method.alwaysOn;
     // If the node has no room to buffer the response, reject the call before spending time on encoding.
     if (mayReject && !admission.hasRoomFor(admission.expectedResponseBytes)) {
-      incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+      this.#fail(failures.refuse(method, failures.full(), incoming, incoming.request));
       return;
     }
     let encoded: Buffer;
     try {
       encoded = encodeResponse(method, response);
     } catch (error) {
-      incoming.fail(failures.failed(method, error, incoming, incoming.request));
+      this.#fail(failures.failed(method, error, incoming, incoming.request));
       return;
     }
     const held = encoded.length + this.requestBytes + responseBytes;
@@ -146,7 +167,7 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
       admission.answered(encoded.length);
       // Only reads are rejected here, because they can be retried. The outcome of a write is always sent.
       if (!admission.hasRoomFor(held)) {
-        incoming.fail(failures.refuse(method, failures.full(), incoming, incoming.request));
+        this.#fail(failures.refuse(method, failures.full(), incoming, incoming.request));
         return;
       }
     }
@@ -158,5 +179,6 @@ class UnaryHandler<Q, A> implements Call, QueuedCall, UnreadResponse {
       admission.release(held);
     });
     incoming.response(encoded);
+    endCallSpan(this.span, status.OK);
   }
 }

@@ -9,7 +9,7 @@ import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 export function wireKeyValue(
-  { env, metrics, layout, admission, access }: Foundation,
+  { env, metrics, layout, admission, access, tracer }: Foundation,
   parts: Pick<KeyValueDependencies, 'keyOperations' | 'tokens' | 'scans' | 'hotSpots' | 'reportIncident'> & {
     readonly replica: ReplicaParts;
     readonly coordinator: Coordinator;
@@ -20,7 +20,15 @@ export function wireKeyValue(
   const { dataTypes, groups, storedBytes } = replica;
   const node = { env, metrics, admission, audit: access.audit, coordination, membersMax, ...services };
   return keyValueService(
-    { ...node, dataTypes, groups, storedBytes, buckets: layout.buckets, layoutVersion: () => layout.version },
+    {
+      ...node,
+      tracer,
+      dataTypes,
+      groups,
+      storedBytes,
+      buckets: layout.buckets,
+      layoutVersion: () => layout.version,
+    },
     { ...timeouts, limits, pipelineOperationsMax: limits.pipelineOperationsMax },
   );
 }

@@ -18,6 +18,7 @@ import type { Service } from '../../grpc-server/service.ts';
 import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
+import { tracedHandlers } from '../../peer-link/traced-calls.ts';
 import { rangeCalls } from '../../reconfiguration/rebalance/range-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
 import { replicaCalls } from '../../replica/placed-records.ts';
@@ -173,7 +174,7 @@ export async function wireNode(
     hotSpots,
     watches,
     changeFeed: changes.feed,
-    peerCalls,
+    peerCalls: tracedHandlers(peerCalls, env.clock, foundation.tracer),
     reportIncident,
   };
 }

@@ -290,6 +290,16 @@ export interface ReplicaCall {
     /** Returns the health of the node. */
     { $case: "readHealth"; value: ReadHealth }
     | undefined;
+  /** The span that made this call. It is set only if the request is sampled. */
+  trace?: TraceContext | undefined;
+}
+
+/** A W3C trace context. */
+export interface TraceContext {
+  /** The `traceparent` header. */
+  traceparent: string;
+  /** The `tracestate` header, or empty if there is none. */
+  tracestate: string;
 }
 
 /** Reads the replica's record of a key. */
@@ -2447,7 +2457,7 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
 };
 
 function createBaseReplicaCall(): ReplicaCall {
-  return { id: 0, timeoutMs: 0, call: undefined };
+  return { id: 0, timeoutMs: 0, call: undefined, trace: undefined };
 }
 
 export const ReplicaCall: MessageFns<ReplicaCall> = {
@@ -2510,6 +2520,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHealth":
         ReadHealth.encode(message.call.value, writer.uint32(154).fork()).join();
         break;
+    }
+    if (message.trace !== undefined) {
+      TraceContext.encode(message.trace, writer.uint32(802).fork()).join();
     }
     return writer;
   },
@@ -2679,6 +2692,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "readHealth", value: ReadHealth.decode(reader, reader.uint32()) };
             continue;
           }
+          case 100: {
+            if (tag !== 802) {
+              break;
+            }
+
+            message.trace = TraceContext.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2760,6 +2781,7 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         : isSet(object.read_health)
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.read_health) }
         : undefined,
+      trace: isSet(object.trace) ? TraceContext.fromJSON(object.trace) : undefined,
     };
   },
 
@@ -2805,6 +2827,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.followChanges = FollowChanges.toJSON(message.call.value);
     } else if (message.call?.$case === "readHealth") {
       obj.readHealth = ReadHealth.toJSON(message.call.value);
+    }
+    if (message.trace !== undefined) {
+      obj.trace = TraceContext.toJSON(message.trace);
     }
     return obj;
   },
@@ -2920,6 +2945,94 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         break;
       }
     }
+    message.trace = (object.trace !== undefined && object.trace !== null)
+      ? TraceContext.fromPartial(object.trace)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseTraceContext(): TraceContext {
+  return { traceparent: "", tracestate: "" };
+}
+
+export const TraceContext: MessageFns<TraceContext> = {
+  encode(message: TraceContext, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.traceparent !== "") {
+      writer.uint32(10).string(message.traceparent);
+    }
+    if (message.tracestate !== "") {
+      writer.uint32(18).string(message.tracestate);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TraceContext {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTraceContext();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.traceparent = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.tracestate = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TraceContext {
+    return {
+      traceparent: isSet(object.traceparent) ? globalThis.String(object.traceparent) : "",
+      tracestate: isSet(object.tracestate) ? globalThis.String(object.tracestate) : "",
+    };
+  },
+
+  toJSON(message: TraceContext): unknown {
+    const obj: any = {};
+    if (message.traceparent !== "") {
+      obj.traceparent = message.traceparent;
+    }
+    if (message.tracestate !== "") {
+      obj.tracestate = message.tracestate;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TraceContext>): TraceContext {
+    return TraceContext.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TraceContext>): TraceContext {
+    const message = createBaseTraceContext();
+    message.traceparent = object.traceparent ?? "";
+    message.tracestate = object.tracestate ?? "";
     return message;
   },
 };
