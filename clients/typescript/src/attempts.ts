@@ -19,7 +19,7 @@ import {
   retryAfterMs,
 } from './failure.ts';
 import type { CallOptions } from './options.ts';
-import { RetryBudget } from './retry-budget.ts';
+import { type BudgetDefaults, RetryBudget } from './retry-budget.ts';
 import { pause } from './waiting.ts';
 
 /** A busy client sends this many consecutive calls to one endpoint. Spreading a burst over all endpoints would shrink every batch. */
@@ -72,9 +72,7 @@ export interface Progress {
 }
 
 /** The defaults for calls that don't override them. */
-export interface AttemptDefaults {
-  readonly timeoutMs: number;
-  readonly attempts: number;
+export interface AttemptDefaults extends BudgetDefaults {
   /** Returns the metadata to send with every call. */
   readonly metadata: () => Readonly<Record<string, string>>;
 }
@@ -136,6 +134,11 @@ export class Attempts {
     return new StubCall(this.#metadata(), signal, timeoutMs);
   }
 
+  /** Like `call`, for a stream that belongs to the caller's current trace. */
+  tracedCall(signal: AbortSignal): StubCall {
+    return new StubCall({ ...this.#metadata(), ...this.#defaults.trace?.() }, signal);
+  }
+
   #metadata(): Readonly<Record<string, string>> {
     try {
       return this.#defaults.metadata();
@@ -185,7 +188,11 @@ export class Attempts {
           return { kind: 'succeeded', value: batchable.read(outcome.value, progress) };
         metadata = this.#metadata();
       }
-      call = new StubCall(metadata, budget.signal, budget.remainingMs);
+      call = new StubCall(
+        budget.trace ? { ...metadata, ...budget.trace } : metadata,
+        budget.signal,
+        budget.remainingMs,
+      );
       return { kind: 'succeeded', value: await operation.send(endpoint, call, progress) };
     } catch (error) {
       // An error that the server sent just before the deadline is more informative than the timeout.

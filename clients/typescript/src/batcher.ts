@@ -9,6 +9,7 @@ import { type Channel, ChannelCredentials, Client as GrpcClient } from '@grpc/gr
 import { type BatchedOutcome, BatcherStream, type Op, type StreamOwner } from './batcher-stream.ts';
 import { Operation } from './gen/kindred/v1/kv.ts';
 import type { RetryBudget } from './retry-budget.ts';
+import type { TraceHeaders } from './trace-context.ts';
 
 /** The number of calls in flight at which a stream opens. With fewer, most messages would carry a single call. */
 export const CALLS_MIN = 8;
@@ -71,7 +72,7 @@ export class Batcher implements StreamOwner {
     if (this.#pending >= PENDING_MAX || nowMs - this.#progressMs > STALL_MS) return undefined;
     if (nowMs < (this.#kindPausedUntilMs.get(op.$case) ?? 0)) return undefined;
     if (this.#stream !== undefined && this.#stream.authorization !== authorization) return undefined;
-    const encoded = encode(op);
+    const encoded = encode(op, budget.trace);
     if (encoded === undefined) return undefined;
     this.#stream ??= BatcherStream.open(this, authorization);
     if (this.#stream === undefined) return undefined;
@@ -123,12 +124,12 @@ let writer = new BinaryWriter();
  * Encodes an operation without its ID and timeout, or returns undefined if it can't be batched. Encoding can't wait until the
  * message is sent, because the caller may reuse its buffers.
  */
-function encode(op: Op): Uint8Array | undefined {
+function encode(op: Op, trace: TraceHeaders | undefined): Uint8Array | undefined {
   if (op.$case === 'put' && (op.value.value?.data.length ?? 0) > REQUEST_BYTES_MAX) return undefined;
   // A node fails the whole stream if it can't decode an integer. The client has already checked all integers except the TTL.
   if (!Number.isSafeInteger(ttlSecondsOf(op))) return undefined;
   try {
-    const encoded = Operation.encode(Operation.fromPartial({ op }), writer).finish();
+    const encoded = Operation.encode(Operation.fromPartial({ op, ...trace }), writer).finish();
     if (encoded.length <= REQUEST_BYTES_MAX) return encoded;
   } catch {
     // The unary RPC reports the error.

@@ -130,6 +130,7 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
     },
     directRouting: boolean,
     batching: boolean,
+    traceContext: callback,
   },
   call,
   get: { ...read, ...call },

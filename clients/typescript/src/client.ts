@@ -69,6 +69,7 @@ import {
 import { Session, type SessionOptions } from './session.ts';
 import { StartQueue } from './start-queue.ts';
 import { type Topology, topologyOf, watchTopology } from './topology.ts';
+import { type TraceContext, traceHeaders } from './trace-context.ts';
 import {
   type AsyncUpdateOptions,
   type UpdateFunction,
@@ -111,6 +112,11 @@ export interface ClientOptions {
    * `attempts: 1`, or if a library such as OpenTelemetry instruments gRPC.
    */
   readonly batching?: boolean | undefined;
+  /**
+   * Returns the current W3C trace context, so that the cluster's spans join your trace. The client calls it when an operation starts,
+   * and sends the result with every attempt, including in batches and pipelines.
+   */
+  readonly traceContext?: (() => TraceContext | undefined) | undefined;
 }
 
 /**
@@ -138,13 +144,14 @@ export class Client {
         `the endpoints must be a URL such as kindred://127.0.0.1:7400 or an array of addresses, but got ${described(endpoints)}`,
       );
     }
-    const { token, read = {}, write = {} } = options;
+    const { token, traceContext, read = {}, write = {} } = options;
     const target = typeof endpoints === 'string' ? parseUrl(endpoints) : { endpoints, isTls: false };
     const tls = options.tls ?? (target.isTls ? {} : undefined);
     this.#endpoints = new Endpoints(target.endpoints, tls, token !== undefined);
     this.#attempts = new Attempts(this.#endpoints, {
       timeoutMs: options.timeoutMs ?? 5000,
       attempts: options.attempts ?? 4,
+      trace: traceContext && (() => traceHeaders(traceContext())),
       metadata: () =>
         token === undefined
           ? {}

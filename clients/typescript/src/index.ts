@@ -100,6 +100,7 @@ export type {
   SessionTouchOptions,
 } from './session.ts';
 export type { Node, NodeState, Topology } from './topology.ts';
+export type { TraceContext } from './trace-context.ts';
 export {
   type Change,
   deletion,

@@ -5,6 +5,7 @@ import type { Endpoint } from './endpoints.ts';
 import { type Failure, failureOfCall, outdatedToken, streamEnded, withUnknownOutcome } from './failure.ts';
 import type { Operation, OperationResult, PipelineRequest } from './gen/kindred/v1/kv.ts';
 import { wireDuration } from './options.ts';
+import type { TraceHeaders } from './trace-context.ts';
 import { deferred } from './waiting.ts';
 
 /** The part of an operation that the stream uses. */
@@ -15,6 +16,7 @@ export interface StreamOperation {
   /** True once the operation has completed or was abandoned. */
   readonly isDone: boolean;
   readonly remainingMs: number;
+  readonly trace?: TraceHeaders | undefined;
   /** Called when the operation is written to the stream. From then on, a node may have received it. */
   sent(): void;
   received(result: OperationResult, endpoint: Endpoint): void;
@@ -135,7 +137,7 @@ export class PipelineStream {
       operation.sent();
       bytes += operation.size;
       const timeout = wireDuration('timeout', Math.max(1, operation.remainingMs));
-      operations.push({ id: this.#lastId, op: operation.op, timeout });
+      operations.push({ id: this.#lastId, op: operation.op, timeout, ...operation.trace });
     }
     this.#queue = taken === this.#queue.length ? [] : this.#queue.slice(taken);
     return operations;

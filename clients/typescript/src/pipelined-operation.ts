@@ -15,6 +15,7 @@ import type { StreamOperation } from './pipeline-stream.ts';
 import { itemAsSent } from './requests.ts';
 import { MalformedResponse } from './results.ts';
 import type { RetryBudget } from './retry-budget.ts';
+import type { TraceHeaders } from './trace-context.ts';
 import { deferred } from './waiting.ts';
 
 /** The part of an operation that the pipeline uses. */
@@ -96,6 +97,10 @@ export class PipelinedOperation<Result> implements DispatchedOperation {
 
   get remainingMs(): number {
     return this.#budget.remainingMs;
+  }
+
+  get trace(): TraceHeaders | undefined {
+    return this.#budget.trace;
   }
 
   sent(): void {

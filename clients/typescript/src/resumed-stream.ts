@@ -79,7 +79,7 @@ export async function* resumedStream<Message>(
     tried.add(endpoint);
     let call: StubCall | undefined;
     try {
-      const started = attempts.call(signal);
+      const started = attempts.tracedCall(signal);
       call = started;
       for await (const message of endpoint.streams.open(signal, (stubs) => open(stubs, started))) {
         if (!hasDelivered) {

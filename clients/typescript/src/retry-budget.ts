@@ -1,14 +1,24 @@
 import { InvalidArgument } from './error.ts';
 import { cancelled, type Failure, type Sent, timedOut } from './failure.ts';
 import type { CallOptions } from './options.ts';
+import type { TraceHeaders } from './trace-context.ts';
 
 /** The largest number of milliseconds that fits in a `grpc-timeout` header. */
 const TIMEOUT_MS_MAX = 99_999_999;
+
+export interface BudgetDefaults {
+  readonly timeoutMs: number;
+  readonly attempts: number;
+  /** Returns the caller's current trace context. */
+  readonly trace?: (() => TraceHeaders | undefined) | undefined;
+}
 
 /** The deadline and attempt limit of one operation. Combines the deadline and the caller's signal into one signal. */
 export class RetryBudget {
   readonly timeoutMs: number;
   readonly attempts: number;
+  /** The trace context at the start of the operation. Every attempt sends it. */
+  readonly trace: TraceHeaders | undefined;
   /** Called when the signal is aborted. This costs much less than creating the signal and listening to it. */
   onExpiry: (() => void) | undefined;
   readonly #deadlineMs: number;
@@ -23,7 +33,7 @@ export class RetryBudget {
   };
 
   /** Throws InvalidArgument. */
-  constructor(options: CallOptions, defaults: { readonly timeoutMs: number; readonly attempts: number }) {
+  constructor(options: CallOptions, defaults: BudgetDefaults) {
     this.timeoutMs = options.timeoutMs ?? defaults.timeoutMs;
     this.attempts = options.attempts ?? defaults.attempts;
     if (!(this.timeoutMs > 0 && this.timeoutMs <= TIMEOUT_MS_MAX)) {
@@ -32,6 +42,7 @@ export class RetryBudget {
     if (!(Number.isInteger(this.attempts) && this.attempts > 0)) {
       throw new InvalidArgument('attempts', 'must be a positive integer');
     }
+    this.trace = defaults.trace?.();
     this.#deadlineMs = performance.now() + this.timeoutMs;
     this.#timer = setTimeout(this.#onAbort, this.timeoutMs);
     this.#callerSignal = options.signal;
