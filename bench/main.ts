@@ -11,6 +11,7 @@ import { runEarlier } from './commands/earlier.ts';
 import { runExplain } from './commands/explain.ts';
 import { bucketNames, type HeadlineOptions, runHeadline } from './commands/headline.ts';
 import { runHotKey } from './commands/hot-key.ts';
+import { runHttp } from './commands/http.ts';
 import { runLatency } from './commands/latency.ts';
 import { runLinearizable } from './commands/linearizable.ts';
 import { runMatrix, usualValueBytes } from './commands/matrix.ts';
@@ -219,6 +220,13 @@ measuring(
   withSession(flags, (session) =>
     runHotKey(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
   ),
+);
+
+measuring('http', 'compare the CPU time of a get over HTTP and over gRPC (2 minutes)').action(
+  (flags: CommonFlags) =>
+    withSession(flags, (session) =>
+      runHttp(session, timesOf(flags, { seconds: 5, warmUpMs: 1_000, rounds: 7 })),
+    ),
 );
 
 measuring('latency', 'measure open-loop latency at fixed rates, with and without background work (3 minutes)')

@@ -57,9 +57,10 @@ function command(program: string, ...args: readonly string[]): () => Promise<Out
   return () => runTool(program, args, 300_000);
 }
 
-/** Exports need explicit types, except in the files that declare settings and metrics, whose types are derived. */
+/** Exports need explicit types, except in the files that declare settings, metrics and HTTP schemas, whose types are derived. */
 async function checkAnnotations(): Promise<Outcome> {
-  const exempt = /^src\/(config\/settings|observe\/([a-z]+-)?metrics)\.ts\(/;
+  const exempt =
+    /^src\/(config\/settings|observe\/([a-z]+-)?metrics|http-api\/keys\/(parameters|key-json|crdt-changes|watch-keys))\.ts\(/;
   const args = ['-p', '.', '--isolatedDeclarations', '--pretty', 'false'];
   const { exitCode, output } = await runCommand('tsc', args, { timeoutMs: 300_000 });
   const errors = output.split('\n').filter((line) => /^\S/.test(line));

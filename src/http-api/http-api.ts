@@ -17,6 +17,8 @@ import { connectPrefix, serveConnect } from './connect-routes.ts';
 import { type Connection, Connections } from './connections.ts';
 import { ConsoleFiles, isConsoleUrl } from './console-files.ts';
 import { Exchange, type ExchangeContext } from './exchange.ts';
+import { endEvents } from './keys/event-stream.ts';
+import { serveKeys } from './keys/key-routes.ts';
 import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
 
 export interface HttpApiDependencies extends BodyReaderDependencies {
@@ -158,6 +160,7 @@ export class HttpApi implements HttpApplication {
 
   #route(exchange: Exchange): Promise<void> | undefined {
     const { url = '' } = exchange.request;
+    if (url.startsWith('/v1/')) return serveKeys(exchange);
     if (url.startsWith(connectPrefix)) return serveConnect(exchange, this.#config.limits.messageBytesMax);
     const problem =
       'not found. Keys are under /v1/buckets/{bucket}/keys/, and RPCs are at /kindred.v1.{Service}/{Method}';
@@ -189,6 +192,7 @@ function startingTransport({ readiness, log }: HttpApiDependencies): ExchangeCon
 
 /** Reports an error in the format that the client expects. */
 function reject(response: ServerResponse, error: Rejection): void {
+  if (endEvents(response, error)) return;
   const protocol = response.req.url?.startsWith(connectPrefix) ? protocolOf(response.req) : undefined;
   if (protocol === undefined) sendProblem(response, error);
   else endCall(response, protocol, error);

@@ -1,7 +1,9 @@
-/** Checks the authorization of every client RPC for every kind of caller. */
+/** Checks the authorization of every client RPC, over gRPC and Connect, and of every HTTP route, for every kind of caller. */
 
-import { fromBinary } from '@bufbuild/protobuf';
+import { createFileRegistry, type DescService, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
+import { Code, ConnectError, createClient } from '@connectrpc/connect';
+import { createConnectTransport } from '@connectrpc/connect-web';
 import { type CallOptions, ClientError, createClientFactory, Metadata } from 'nice-grpc';
 import { HealthDefinition } from 'nice-grpc-server-health';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -143,7 +145,7 @@ const authorization = (caller: Caller): Metadata => {
 };
 
 beforeAll(async () => {
-  cluster = await startLocalNodes(1);
+  cluster = await startLocalNodes(1, { http: { api: true } });
   const { access } = (cluster.nodes[0] as LocalNode).clients;
   const changes = [
     ...verbs.flatMap((verb) => identityFor(verb, { verbs: [wireVerb(verb)], bucket: '*' })),
@@ -161,13 +163,19 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-/** Calls a method and returns its status code. For a stream, returns the code of the first item in the first response. */
-async function codeOf(name: string, metadata: Metadata): Promise<number> {
+function definitionOf(name: string) {
   const [service = '', method = ''] = name.split('/');
   const definition = definitions.find(({ fullName }) => fullName.endsWith(`.${service}`));
   const described = Object.entries(definition?.methods ?? {}).find(([, one]) => one.name === method);
   if (definition === undefined || described === undefined)
     throw new Error(`${name} is not in the service definitions`);
+  return { definition, described };
+}
+
+/** Calls a method and returns its status code. For a stream, returns the code of the first item in the first response. */
+async function codeOf(name: string, caller: Caller): Promise<number> {
+  const { definition, described } = definitionOf(name);
+  const metadata = authorization(caller);
   const { channel } = (cluster.nodes[0] as LocalNode).clients;
   const client = createClientFactory().create(definition as typeof KeyValueServiceDefinition, channel);
   const call = client[described[0] as 'get'] as unknown as (
@@ -191,6 +199,39 @@ async function codeOf(name: string, metadata: Metadata): Promise<number> {
     return 0;
   } catch (error) {
     if (!(error instanceof ClientError)) throw error;
+    return error.code;
+  } finally {
+    ending.abort();
+  }
+}
+
+const registry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
+const httpOrigin = (): string => (cluster.nodes[0] as LocalNode).httpOrigin;
+const headersOf = (caller: Caller): Record<string, string> =>
+  tokens.has(caller) ? { authorization: `Bearer ${tokens.get(caller)}` } : {};
+
+/** Like `codeOf`, but uses a connect-web client. */
+async function connectCodeOf(name: string, caller: Caller): Promise<number> {
+  const { definition, described } = definitionOf(name);
+  const [localName, { requestType, responseStream }] = described;
+  const service = registry.getService(definition.fullName) as DescService;
+  const [, request = {}] = methods[name] ?? [];
+  const bytes = requestType.encode(requestType.fromPartial(request)).finish();
+  const input = service.method[localName]?.input;
+  const client = createClient(service, createConnectTransport({ baseUrl: httpOrigin() }));
+  const call = client[localName] as unknown as (request: unknown, options: object) => unknown;
+  const ending = new AbortController();
+  try {
+    const responding = call(input && fromBinary(input, bytes), {
+      headers: headersOf(caller),
+      signal: ending.signal,
+    });
+    const responses = responseStream ? responding : [responding];
+    for await (const response of responses as AsyncIterable<Response>)
+      return (response.failures?.[0] ?? response).status?.code ?? 0;
+    return 0;
+  } catch (error) {
+    if (!(error instanceof ConnectError) || error.code === Code.Unimplemented) throw error;
     return error.code;
   } finally {
     ending.abort();
@@ -225,12 +266,12 @@ function admitted(takes: string, name: string): readonly Caller[] {
   return [...verbs, 'admin', ...(isOfBucket ? (['other keys'] as const) : [])];
 }
 
-test.each(Object.entries(methods))('%s', async (name, [takes]) => {
+async function expectAdmitted(name: string, takes: string, call: typeof codeOf): Promise<void> {
   const allowed = admitted(takes, name);
   const found: Record<string, string> = {};
   const expected: Record<string, string> = {};
   for (const caller of [...strangers, ...others]) {
-    const code = await codeOf(name, authorization(caller));
+    const code = await call(name, caller);
     found[caller] = code === 16 ? 'unauthenticated' : code === 7 ? 'denied' : 'admitted';
     expected[caller] = allowed.includes(caller)
       ? 'admitted'
@@ -239,7 +280,55 @@ test.each(Object.entries(methods))('%s', async (name, [takes]) => {
         : 'denied';
   }
   expect(found).toEqual(expected);
+}
+
+test.each(Object.entries(methods))('%s', (name, [takes]) => expectAdmitted(name, takes, codeOf));
+
+/** HTTP/1.1 can't carry a stream of requests, and the health service isn't part of `kindred.v1`. */
+const connectMethods = Object.entries(methods).filter(
+  ([name]) => !name.startsWith('Health/') && !definitionOf(name).described[1].requestStream,
+);
+
+test.each(connectMethods)('%s over Connect', (name, [takes]) => expectAdmitted(name, takes, connectCodeOf));
+
+/** The permission that each plain HTTP route requires, and the body of a harmless request for it. */
+const routes: Readonly<Record<string, readonly [takes: string, body?: string]>> = {
+  'GET /v1/buckets/{bucket}/keys/{key}': ['read'],
+  'HEAD /v1/buckets/{bucket}/keys/{key}': ['read'],
+  'PUT /v1/buckets/{bucket}/keys/{key}': ['write', 'x'],
+  'PATCH /v1/buckets/{bucket}/keys/{key}': ['write', '{"count": 1}'],
+  'DELETE /v1/buckets/{bucket}/keys/{key}': ['delete'],
+  'GET /v1/buckets/{bucket}/keys': ['read'],
+  'HEAD /v1/buckets/{bucket}/keys': ['read'],
+  'GET /v1/buckets/{bucket}/watch': ['read'],
+  'HEAD /v1/buckets/{bucket}/watch': ['read'],
+};
+
+test('the table covers every route in the OpenAPI document, which needs no token', async () => {
+  const { paths } = (await (await fetch(`${httpOrigin()}/v1/openapi.json`)).json()) as {
+    paths: Record<string, object>;
+  };
+  const all = Object.entries(paths).flatMap(([path, operations]) =>
+    Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
+  );
+  expect(Object.keys(routes).sort()).toEqual(all.sort());
 });
+
+async function routeCodeOf(name: string, caller: Caller): Promise<number> {
+  const [method = '', path = ''] = name.split(' ');
+  // Each method has its own key, so that a PATCH doesn't find a plain value.
+  const url = httpOrigin() + path.replace('{bucket}', 'default').replace('{key}', method);
+  const { status, body } = await fetch(url, {
+    method,
+    headers: headersOf(caller),
+    body: routes[name]?.[1] ?? null,
+  });
+  await body?.cancel();
+  expect([200, 204, 401, 403, 404]).toContain(status);
+  return status === 401 ? Code.Unauthenticated : status === 403 ? Code.PermissionDenied : 0;
+}
+
+test.each(Object.entries(routes))('%s', (name, [takes]) => expectAdmitted(name, takes, routeCodeOf));
 
 test('a caller can follow a range deletion if it may delete that range', async () => {
   const operations = createClientFactory().create(

@@ -73,6 +73,8 @@ export interface LocalNode {
   readonly engine: BreakableEngine;
   readonly clients: Clients;
   readonly address: string;
+  /** The URL of the HTTP port, without a path. */
+  readonly httpOrigin: string;
 }
 
 export interface LocalNodes {
@@ -106,13 +108,14 @@ export async function startLocalNodes(
     await Promise.all(started.map(({ node }) => node.stop({ deadlineMs: 0 })));
   };
   try {
-    for (const { id, client_port } of members) {
+    for (const { id, client_port, http_port } of members) {
       const file = { cluster, members, node: id, storage: { engine: 'memory' }, ...settings };
       const { config } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });
       const engine = new BreakableEngine();
       const node = await Node.start(config, { env, log: silentLogger(), openEngine: async () => engine });
       const address = `127.0.0.1:${client_port}`;
-      started.push({ id, node, engine, address, clients: clientsOf(address) });
+      const httpOrigin = `http://127.0.0.1:${http_port}`;
+      started.push({ id, node, engine, address, httpOrigin, clients: clientsOf(address) });
     }
     await until(async () => {
       const views = await Promise.all(started.map(({ clients }) => clients.topology.getTopology({})));
@@ -135,7 +138,8 @@ export async function startLocalNodes(
     const engine = new BreakableEngine();
     const node = await Node.start(config, { env, log, ...joined, openEngine: async () => engine });
     const address = `127.0.0.1:${client_port}`;
-    const local = { id, node, engine, address, clients: clientsOf(address) };
+    const httpOrigin = `http://127.0.0.1:${http_port}`;
+    const local = { id, node, engine, address, httpOrigin, clients: clientsOf(address) };
     started.push(local);
     return local;
   };

@@ -1,0 +1,142 @@
+/** GET and HEAD of one key. */
+
+import { z } from '@hono/zod-openapi';
+import { type GetResponse, GetResponse_State, KeyValueServiceDefinition } from '../../gen/kindred/v1/kv.ts';
+import { ConflictMode, type ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
+import type { Exchange } from '../exchange.ts';
+import { unaryRpc } from '../rpc.ts';
+import { crdtJson, stateJson, stateSchema, timeText } from './key-json.ts';
+import {
+  choice,
+  keyOf,
+  keyPath,
+  keyQuery,
+  levels,
+  noBytes,
+  strengthOf,
+  strengthQuery,
+  token,
+} from './parameters.ts';
+import { described, keyHeaders, problem, sendJson, stateError } from './responses.ts';
+import { type Route, route } from './route.ts';
+import { addValueHeaders } from './stored-headers.ts';
+
+const get = unaryRpc(KeyValueServiceDefinition, 'get');
+
+const conflictModes = new Map([
+  ['all', ConflictMode.CONFLICT_MODE_RETURN_ALL],
+  ['latest', ConflictMode.CONFLICT_MODE_PICK_LATEST],
+  ['fail', ConflictMode.CONFLICT_MODE_FAIL],
+]);
+const levelName = `(?:${[...levels.keys()].join('|')})`;
+
+const query = {
+  ...keyQuery,
+  ...strengthQuery,
+  'min-context': token('Returns data at least as recent as this context, to read your own writes.'),
+  fallback: z
+    .string()
+    .regex(new RegExp(`^${levelName}(?:,${levelName})*$`), 'must be a list of levels, such as two,one')
+    .transform((names) => names.split(',').map((name) => levels.get(name) as ConsistencyLevel))
+    .optional()
+    .openapi({ description: "Weaker levels to try in order if the requested level can't be met." }),
+  'on-conflict': choice(
+    conflictModes,
+    'Whether to list all siblings, return the latest, or fail. Default: `all`.',
+  ),
+  format: z
+    .enum(['raw', 'json'])
+    .optional()
+    .openapi({ description: '`json` returns a `KeyState` even if the key has one version. Default: `raw`.' }),
+};
+
+const headers = {
+  'If-Match': z
+    .string()
+    .optional()
+    .openapi({ description: 'Fails with 412 unless the key has one of these ETags.' }),
+  'If-None-Match': z
+    .string()
+    .optional()
+    .openapi({ description: 'Returns 304 if the key has one of these ETags.' }),
+};
+
+export const getKey: Route = route(
+  {
+    method: 'get',
+    path: '/v1/buckets/{bucket}/keys/{key}',
+    operationId: 'getKey',
+    rpc: '/kindred.v1.KeyValueService/Get',
+    summary: 'Read a key',
+    params: keyPath,
+    query,
+    headers,
+    responses: {
+      200: described(
+        'The value with its stored content type, a `Crdt`, or a `KeyState` if `format` is `json`.',
+        [
+          'Kindred-Context',
+          'ETag',
+          'Kindred-Metadata',
+          'Kindred-Content-Type',
+          'Kindred-Expires',
+          'Kindred-Kind',
+        ],
+        { '*/*': undefined },
+      ),
+      300: described('The key has siblings.', ['Kindred-Context'], { 'application/json': stateSchema }),
+      304: described('The key matches `If-None-Match`.', ['Kindred-Context', 'ETag']),
+      404: problem(
+        "The key is absent. If `reason` is `BUCKET_UNKNOWN`, the bucket doesn't exist.",
+        'Kindred-Context',
+      ),
+      409: problem('The key has siblings, and `on-conflict` is `fail`.', 'Kindred-Context'),
+      412: problem("The key doesn't match `If-Match`.", 'Kindred-Context'),
+    },
+  },
+  async (exchange, params, query, { 'If-Match': ifMatch, 'If-None-Match': ifNoneMatch }) => {
+    const options = {
+      strength: strengthOf(query),
+      minContext: query['min-context'] ?? noBytes,
+      onConflict: query['on-conflict'] ?? ConflictMode.CONFLICT_MODE_UNSPECIFIED,
+      // A HEAD response needs the length of the value.
+      omitData: false,
+      fallback: query.fallback ?? [],
+    };
+    const found = await get(exchange, { key: keyOf(params, query), options });
+    const { state, context, revision } = found;
+    if (state === GetResponse_State.STATE_ABSENT)
+      throw stateError(404, 'the key was never written, was deleted, or has expired', context);
+    if (state === GetResponse_State.STATE_CONFLICT)
+      return sendJson(exchange.response, 300, keyHeaders(context), stateJson(found));
+    if (ifMatch !== undefined && !matches(ifMatch, revision))
+      throw stateError(
+        412,
+        "the key doesn't match If-Match. Only keys in linearizable buckets have an ETag",
+        context,
+      );
+    if (ifNoneMatch !== undefined && matches(ifNoneMatch.replaceAll('W/', ''), revision))
+      exchange.response.writeHead(304, keyHeaders(context, revision)).end();
+    else sendFound(exchange, found, query.format === 'json');
+  },
+);
+
+function matches(tags: string, revision: number | undefined): boolean {
+  return (
+    tags === '*' || (revision !== undefined && tags.split(',').some((tag) => tag.trim() === `"${revision}"`))
+  );
+}
+
+function sendFound({ response }: Exchange, found: GetResponse, isJson: boolean): void {
+  const headers = keyHeaders(found.context, found.revision);
+  const { body, expireTime } = found.versions[0] ?? {};
+  if (expireTime !== undefined) headers['Kindred-Expires'] = timeText(expireTime);
+  if (!isJson && body?.$case === 'value') {
+    addValueHeaders(headers, body.value);
+    headers['Content-Length'] = body.value.data.length;
+    response.writeHead(200, headers).end(body.value.data);
+  } else if (!isJson && body?.$case === 'merged') {
+    headers['Kindred-Kind'] = 'crdt';
+    sendJson(response, 200, headers, crdtJson(body.value));
+  } else sendJson(response, 200, headers, stateJson(found));
+}

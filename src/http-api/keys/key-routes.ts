@@ -1,0 +1,81 @@
+/** The plain routes for keys, and their OpenAPI document. The routes only translate: the RPCs make every decision. */
+
+import { PatternRouter } from 'hono/router/pattern-router';
+import type { Exchange } from '../exchange.ts';
+import { Rejection, sendProblem } from '../problem.ts';
+import { endEvents } from './event-stream.ts';
+import { getKey } from './get-key.ts';
+import { listKeys } from './list-keys.ts';
+import { openApiDocument } from './openapi-document.ts';
+import { dataHeaders, httpErrorOf, sendJson } from './responses.ts';
+import type { Route } from './route.ts';
+import { tokenText } from './url-bytes.ts';
+import { watchKeys } from './watch-keys.ts';
+import { deleteKey, putKey, updateKey } from './write-key.ts';
+
+const routes: readonly Route[] = [getKey, putKey, updateKey, deleteKey, listKeys, watchKeys];
+let document: object | undefined;
+
+type Handler = Pick<Route, 'rpc' | 'serve'>;
+/** The handlers of one path, by method. */
+type Resource = Map<string, Handler>;
+
+const resources = new Map<string, Resource>();
+
+function add(method: string, path: string, handler: Handler): void {
+  const resource = resources.get(path) ?? new Map();
+  resources.set(path, resource.set(method, handler));
+  // node:http omits the body of a response to HEAD.
+  if (method === 'GET') resource.set('HEAD', handler);
+}
+
+for (const route of routes) add(route.config.method.toUpperCase(), route.config.path, route);
+add('GET', '/v1/openapi.json', {
+  rpc: '',
+  async serve({ response }) {
+    document ??= openApiDocument(routes);
+    sendJson(response, 200, dataHeaders(), document);
+  },
+});
+
+const router = new PatternRouter<Resource>();
+for (const [path, resource] of resources)
+  router.add('ALL', path.replace('{bucket}', ':bucket').replace('{key}', ':key{.*}'), resource);
+
+/** Serves a request whose URL starts with `/v1/`. Never rejects. */
+export async function serveKeys(exchange: Exchange): Promise<void> {
+  const { url = '', method = '' } = exchange.request;
+  const { response } = exchange;
+  let handler: Handler | undefined;
+  try {
+    const split = url.includes('?') ? url.indexOf('?') : url.length;
+    const [match] = router.match(method, url.slice(0, split))[0] as [Resource, Record<string, string>][];
+    if (match === undefined)
+      throw new Rejection(
+        404,
+        'not found. Keys are under /v1/buckets/{bucket}/keys/, and /v1/openapi.json lists all routes',
+      );
+    const [resource, params] = match;
+    handler = resource.get(method);
+    if (handler === undefined) {
+      const allowed = [...resource.keys()].join(', ');
+      response.setHeader('Allow', allowed);
+      throw new Rejection(405, `the method ${method} is not allowed here; use ${allowed}`);
+    }
+    await handler.serve(exchange, params, url.slice(split + 1));
+  } catch (thrown) {
+    const error = httpErrorOf(thrown, exchange);
+    // The RPC has counted every call that reached it, including one that found the key absent or its condition false.
+    if (
+      handler !== undefined &&
+      error instanceof Rejection &&
+      error.httpStatus !== 404 &&
+      error.httpStatus !== 412
+    )
+      exchange.context.transport.rejected(handler.rpc, error);
+    if (endEvents(response, error)) return;
+    const context = error.detail?.context;
+    if (context?.length && !response.headersSent) response.setHeader('Kindred-Context', tokenText(context));
+    sendProblem(response, error);
+  }
+}

@@ -1,0 +1,93 @@
+/** Lists keys. Each page is one Scan call, and the page token is the scan's resume token. */
+
+import { z } from '@hono/zod-openapi';
+import { KeyValueServiceDefinition, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
+import { ReadOptions } from '../../gen/kindred/v1/types.ts';
+import { streamRpc } from '../rpc.ts';
+import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
+import {
+  bucketPath,
+  count,
+  flag,
+  noBytes,
+  rangeOf,
+  rangeQuery,
+  strengthOf,
+  strengthQuery,
+  token,
+} from './parameters.ts';
+import { dataHeaders, described, sendJson } from './responses.ts';
+import { type Route, route } from './route.ts';
+import { tokenText } from './url-bytes.ts';
+
+const scan = streamRpc(KeyValueServiceDefinition, 'scan');
+
+const limitDefault = 100;
+const limitMax = 1000;
+/** A page is held in memory, so it ends early once its JSON has reached this length. */
+const pageLength = 1024 * 1024;
+
+const rowSchema = keySchema.extend(stateSchema.partial().shape);
+
+const pageSchema = z
+  .object({
+    keys: z.array(rowSchema),
+    resume: z
+      .string()
+      .optional()
+      .openapi({ description: 'The token for the next page. The last page has none.' }),
+  })
+  .openapi('KeyPage');
+
+export const listKeys: Route = route(
+  {
+    method: 'get',
+    path: '/v1/buckets/{bucket}/keys',
+    operationId: 'listKeys',
+    rpc: '/kindred.v1.KeyValueService/Scan',
+    summary: 'List keys',
+    params: bucketPath,
+    query: {
+      ...rangeQuery,
+      ...strengthQuery,
+      values: flag('Includes the versions and the context of each key.'),
+      conflicts: flag('Includes only the keys that have siblings.'),
+      reverse: flag(
+        'Lists the keys in descending order. Requires `group`, because other keys are not ordered.',
+      ),
+      limit: count(limitMax, `The maximum number of keys in the page. Default: ${limitDefault}.`),
+      resume: token('The `resume` token of the previous page.'),
+    },
+    headers: {},
+    responses: {
+      200: described("One page of keys. A page can be short or empty even if it isn't the last.", [], {
+        'application/json': pageSchema,
+      }),
+    },
+  },
+  async (exchange, { bucket }, query) => {
+    const messages = scan(exchange, {
+      range: rangeOf(bucket, query),
+      content:
+        query.values === true ? ScanRequest_Content.CONTENT_VERSIONS : ScanRequest_Content.CONTENT_KEYS,
+      options: ReadOptions.create({ strength: strengthOf(query) }),
+      resumeToken: query.resume ?? noBytes,
+      limit: query.limit ?? limitDefault,
+      reverse: query.reverse ?? false,
+      conflictsOnly: query.conflicts,
+    });
+    const page: z.output<typeof pageSchema> = { keys: [] };
+    let length = 0;
+    for await (const { rows, resumeToken, done } of messages) {
+      const found = rows.flatMap(({ key, result }) =>
+        key ? [{ ...keyJson(key), ...(result && stateJson(result)) }] : [],
+      );
+      page.keys.push(...found);
+      page.resume = done ? undefined : tokenText(resumeToken);
+      length += JSON.stringify(found).length;
+      // A message without rows means that the scan has searched for a while. Respond before a proxy times out.
+      if (!done && (rows.length === 0 || length >= pageLength)) break;
+    }
+    sendJson(exchange.response, 200, dataHeaders(), page);
+  },
+);

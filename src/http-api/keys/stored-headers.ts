@@ -1,0 +1,31 @@
+/** Carries a value's content type and metadata in headers, which can't hold arbitrary text. */
+
+import type { OutgoingHttpHeaders } from 'node:http';
+import type { Value } from '../../gen/kindred/v1/types.ts';
+import { parsePairs, textOf } from './url-bytes.ts';
+
+/** A media type that passes through a header unchanged. */
+const mediaType = /^[\w!#$%&'*+.^`|~-]+\/[\w!#$%&'*+.^`|~-]+(?: *;(?:[ -~]*[!-~])?)?$/;
+
+/** `asked` is the `content-type` parameter, and `sent` is the header. Both are byte strings. */
+export function contentTypeOf(asked: string | undefined, sent: string | undefined): string {
+  if (asked !== undefined) return textOf(asked, 'content-type');
+  // curl sends this type with every `-d`, so it says nothing about the value.
+  return sent === undefined || sent === 'application/x-www-form-urlencoded'
+    ? ''
+    : textOf(sent, 'Content-Type');
+}
+
+export function metadataOf(header: string | undefined): Value['metadata'] {
+  const field = 'Kindred-Metadata';
+  const pairs = [...parsePairs(header ?? '', field)];
+  return Object.fromEntries(pairs.map(([name, text]) => [textOf(name, field), textOf(text, field)]));
+}
+
+export function addValueHeaders(headers: OutgoingHttpHeaders, { contentType, metadata }: Value): void {
+  const isValid = mediaType.test(contentType);
+  headers['Content-Type'] = isValid ? contentType : 'application/octet-stream';
+  if (!isValid && contentType !== '') headers['Kindred-Content-Type'] = encodeURIComponent(contentType);
+  if (Object.keys(metadata).length > 0)
+    headers['Kindred-Metadata'] = new URLSearchParams(metadata).toString();
+}

@@ -1,0 +1,245 @@
+/** PUT, DELETE and PATCH of one key. */
+
+import { z } from '@hono/zod-openapi';
+import { invalid } from '../../core/coordinator/failure.ts';
+import {
+  type Condition,
+  type DeleteResponse,
+  KeyValueServiceDefinition,
+  type PutRequest,
+} from '../../gen/kindred/v1/kv.ts';
+import { BlindWrite } from '../../gen/kindred/v1/types.ts';
+import { boundedJsonText } from '../bounded-json.ts';
+import type { Exchange } from '../exchange.ts';
+import { unaryRpc } from '../rpc.ts';
+import { changesOf, changesSchema } from './crdt-changes.ts';
+import { crdtJson, crdtSchema } from './key-json.ts';
+import {
+  choice,
+  exclusive,
+  flag,
+  keyOf,
+  keyPath,
+  noBytes,
+  spellings,
+  ttl,
+  writeHeaders,
+  writeOptionsOf,
+  writeQuery,
+} from './parameters.ts';
+import { described, keyHeaders, problem, sendJson, stateError } from './responses.ts';
+import { type Parsed, type Route, route } from './route.ts';
+import { contentTypeOf, metadataOf } from './stored-headers.ts';
+
+const put = unaryRpc(KeyValueServiceDefinition, 'put');
+const remove = unaryRpc(KeyValueServiceDefinition, 'delete');
+const update = unaryRpc(KeyValueServiceDefinition, 'update');
+
+const path = '/v1/buckets/{bucket}/keys/{key}';
+
+const blind = choice(
+  spellings(BlindWrite, 'BLIND_WRITE_'),
+  "What a write without a context does to an existing value. Default: the bucket's setting.",
+);
+
+const conditionalHeaders = {
+  ...writeHeaders,
+  'If-Match': z
+    .string()
+    .regex(/^(?:\*|"[0-8]?[0-9]{1,15}")$/, 'must be * or one ETag with its quotation marks, such as "17"')
+    .optional()
+    .openapi({
+      description:
+        'Writes only if the key has this ETag, or any value for `*`. Requires a linearizable bucket.',
+    }),
+  'If-None-Match': z
+    .enum(['*'])
+    .optional()
+    .openapi({ description: 'Writes only if the key has no value. Requires a linearizable bucket.' }),
+};
+
+const conflict = problem('The state of the key prevents the write. See `reason`.', 'Kindred-Context');
+const conditionFailed = problem('The condition is false, so nothing was written.', 'Kindred-Context');
+const bodyProblems = {
+  408: problem('The body did not arrive in time.'),
+  415: problem('The body has a `Content-Encoding`.'),
+};
+
+export const putKey: Route = route(
+  {
+    method: 'put',
+    path,
+    operationId: 'putKey',
+    rpc: '/kindred.v1.KeyValueService/Put',
+    summary: 'Store a value',
+    params: keyPath,
+    query: {
+      ...writeQuery,
+      blind,
+      ttl: ttl("Expires the value after this long, such as `30s` or `1h30m`. Default: the bucket's TTL."),
+      'keep-ttl': flag('Keeps the expiration time of the value that this write replaces.'),
+      'content-type': z
+        .string()
+        .optional()
+        .openapi({ description: 'The content type to store, instead of the header.' }),
+    },
+    headers: {
+      ...conditionalHeaders,
+      'Kindred-Metadata': z.string().optional().openapi({
+        description: 'Metadata to store with the value, encoded like a query string.',
+        example: 'owner=ann',
+      }),
+    },
+    body: {
+      description:
+        "The value. Its content type is stored too, unless it is curl's default, `application/x-www-form-urlencoded`.",
+      content: { '*/*': { schema: { type: 'string', format: 'binary' } } },
+    },
+    responses: {
+      204: described('The value was stored.', ['Kindred-Context', 'Kindred-Versions', 'ETag']),
+      409: conflict,
+      412: conditionFailed,
+      ...bodyProblems,
+    },
+  },
+  async (exchange, params, query, headers) => {
+    const { 'content-type': sentType, 'content-range': range } = exchange.request.headers;
+    if (range !== undefined) throw invalid('Content-Range', 'is not supported; send the whole value');
+    const request = {
+      key: keyOf(params, query),
+      causality: causalityOf(query.blind, headers),
+      condition: conditionOf(headers),
+      expiry: expiryOf(query.ttl, query['keep-ttl']),
+      options: writeOptionsOf(query, headers),
+    };
+    const contentType = contentTypeOf(query['content-type'], sentType);
+    const metadata = metadataOf(headers['Kindred-Metadata']);
+    const written = await put(exchange, {
+      ...request,
+      value: { data: await exchange.body(), contentType, metadata },
+    });
+    sendWritten(exchange, written, written.revision);
+  },
+);
+
+export const deleteKey: Route = route(
+  {
+    method: 'delete',
+    path,
+    operationId: 'deleteKey',
+    rpc: '/kindred.v1.KeyValueService/Delete',
+    summary: 'Delete a key',
+    params: keyPath,
+    query: { ...writeQuery, blind },
+    headers: conditionalHeaders,
+    responses: {
+      204: described('The key was deleted, or was already absent.', ['Kindred-Context', 'Kindred-Versions']),
+      409: conflict,
+      412: conditionFailed,
+    },
+  },
+  async (exchange, params, query, headers) => {
+    const written = await remove(exchange, {
+      key: keyOf(params, query),
+      causality: causalityOf(query.blind, headers),
+      condition: conditionOf(headers),
+      options: writeOptionsOf(query, headers),
+    });
+    sendWritten(exchange, written, undefined);
+  },
+);
+
+export const updateKey: Route = route(
+  {
+    method: 'patch',
+    path,
+    operationId: 'updateKey',
+    rpc: '/kindred.v1.KeyValueService/Update',
+    summary: 'Update a counter, set or other CRDT',
+    params: keyPath,
+    query: {
+      ...writeQuery,
+      ttl: ttl('If this update creates the value, expires it after this long, such as `30s`.'),
+    },
+    headers: writeHeaders,
+    body: { required: true, content: { 'application/json': { schema: changesSchema } } },
+    responses: {
+      200: described('The new value.', ['Kindred-Context'], { 'application/json': crdtSchema }),
+      204: described(
+        "The update was applied, but the new value is too large or isn't known. Read it with GET.",
+        ['Kindred-Context'],
+      ),
+      409: conflict,
+      ...bodyProblems,
+    },
+  },
+  async (exchange, params, query, headers) => {
+    for (const name of ['If-Match', 'If-None-Match'])
+      if (name.toLowerCase() in exchange.request.headers)
+        throw invalid(
+          name,
+          'is not supported with PATCH, because updates merge instead of replacing each other',
+        );
+    const { value, context } = await update(exchange, {
+      key: keyOf(params, query),
+      context: headers['Kindred-Context'] ?? noBytes,
+      ttl: query.ttl,
+      options: writeOptionsOf(query, headers),
+      // The content type is ignored, so that `curl -d` works.
+      changes: changesOf(jsonOf(await exchange.body())),
+    });
+    if (value === undefined) exchange.response.writeHead(204, keyHeaders(context)).end();
+    else sendJson(exchange.response, 200, keyHeaders(context), crdtJson(value));
+  },
+);
+
+function jsonOf(body: Buffer): unknown {
+  const text = boundedJsonText(body);
+  try {
+    return JSON.parse(text);
+  } catch {
+    // The parser's message quotes the body, which may contain a secret.
+    throw invalid('body', 'is not valid JSON; send changes such as {"count": 1}');
+  }
+}
+
+function causalityOf(
+  mode: BlindWrite | undefined,
+  { 'Kindred-Context': context }: Parsed<typeof writeHeaders>,
+): PutRequest['causality'] {
+  if (context === undefined) return mode === undefined ? undefined : { $case: 'blind', value: mode };
+  if (mode !== undefined) throw exclusive('blind', 'Kindred-Context');
+  return { $case: 'context', value: context };
+}
+
+function conditionOf({
+  'If-Match': tag,
+  'If-None-Match': none,
+}: Parsed<typeof conditionalHeaders>): Condition | undefined {
+  if (tag === undefined) return none === undefined ? undefined : { test: { $case: 'absent', value: true } };
+  if (none !== undefined) throw exclusive('If-Match', 'If-None-Match');
+  return {
+    test:
+      tag === '*'
+        ? { $case: 'present', value: true }
+        : { $case: 'revision', value: Number(tag.slice(1, -1)) },
+  };
+}
+
+function expiryOf(
+  after: z.output<ReturnType<typeof ttl>>,
+  isKept: boolean | undefined,
+): PutRequest['expiry'] {
+  if (after === undefined) return isKept === true ? { $case: 'keepExpiry', value: true } : undefined;
+  if (isKept === true) throw exclusive('ttl', 'keep-ttl');
+  return { $case: 'ttl', value: after };
+}
+
+function sendWritten(
+  { response }: Exchange,
+  { applied, context, versionsHeld }: Omit<DeleteResponse, 'dot'>,
+  revision: number | undefined,
+): void {
+  if (applied === false) throw stateError(412, 'the condition is false, so nothing was written', context);
+  response.writeHead(204, { ...keyHeaders(context, revision), 'Kindred-Versions': versionsHeld }).end();
+}
