@@ -41,7 +41,7 @@ function PlainValue({ value }: { readonly value: Value }): ReactElement {
   return (
     <div className="value-view">
       <div className="row">
-        <Segments label="View as" options={formats} value={format} onChange={setChosen} />
+        <Segments<Format> label="View as" options={formats} value={format} onChange={setChosen} />
         <span className="muted">{[contentType, sizeText(data.length)].filter(Boolean).join(' · ')}</span>
       </div>
       {data.length === 0 ? (
