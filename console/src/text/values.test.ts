@@ -21,7 +21,9 @@ test('the output for deeply nested JSON grows linearly', () => {
 });
 
 test('converts bytes to hex and back', () => {
-  fc.assert(fc.property(fc.uint8Array(), (bytes) => void expect(bytesOfHex(hexOf(bytes, ' '))).toEqual(bytes)));
+  fc.assert(
+    fc.property(fc.uint8Array(), (bytes) => void expect(bytesOfHex(hexOf(bytes, ' '))).toEqual(bytes)),
+  );
   expect(['abc', 'zz'].map(bytesOfHex)).toEqual([undefined, undefined]);
   expect(hexDump(Uint8Array.of(0x68, 0x69, 0xff))).toBe('00000  68 69 ff                 hi.');
 });

@@ -1,6 +1,141 @@
-import type { ReactElement } from 'react';
+/** The Data page. Its URL holds the bucket, the prefix, the group and the selected key. */
+
+import { Database, Lock, MousePointerClick, Plus } from 'lucide-react';
+import { type ReactElement, useMemo, useState } from 'react';
+import { useLocation, useSearchParams } from 'wouter';
+import { useBuckets } from '../../api/queries.ts';
+import { usePermissions } from '../../api/session.ts';
+import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
+import { keyLink } from '../../shell/links.ts';
+import { keyOfText, keyText } from '../../text/bytes.ts';
+import { listText } from '../../text/format.ts';
+import { usePermittedBuckets } from '../../ui/bucket-select.tsx';
+import { Button } from '../../ui/button.tsx';
 import { Page } from '../../ui/page.tsx';
+import { Denied, Empty, Loaded } from '../../ui/states.tsx';
+import { guardedKey, type Scope } from './address.ts';
+import { CreateDialog } from './create-dialog.tsx';
+import './data.css';
+import { Filters } from './filters.tsx';
+import { KeyDetail } from './key-detail.tsx';
+import { KeyList } from './key-list.tsx';
 
 export function DataPage(): ReactElement {
-  return <Page title="Data" />;
+  const [params] = useSearchParams();
+  const [, navigate] = useLocation();
+  const { may, prefixes } = usePermissions();
+  const bucketsQuery = useBuckets();
+  const buckets = usePermittedBuckets('read');
+  const [isCreating, setIsCreating] = useState(false);
+  const name = params.get('bucket') || (buckets?.[0]?.name ?? 'default');
+  const bucket = buckets?.find((candidate) => candidate.name === name);
+  const group = params.get('group') ?? '';
+  const selected = params.get('key') || undefined;
+  const readable = may('read', name) ? [''] : prefixes('read', name).map(keyText);
+  const prefix =
+    params.get('prefix') ?? readable.find((text) => selected?.startsWith(text)) ?? readable[0] ?? '';
+  const scope: Scope = useMemo(
+    () => ({ bucket: name, prefix: keyOfText(prefix), group: group === '' ? undefined : keyOfText(group) }),
+    [name, prefix, group],
+  );
+  function linkWith(changes: Readonly<Record<string, string>>): string {
+    const next = Object.entries({ bucket: name, group, prefix, key: selected ?? '', ...changes });
+    // An empty prefix stays in the URL if the page would otherwise choose a permitted one.
+    const kept = next.filter(([field, text]) => text !== '' || (field === 'prefix' && readable[0] !== ''));
+    return `/data?${new URLSearchParams(kept)}`;
+  }
+  const mayCreate = group === '' ? prefixes('write', name).length > 0 : may('write', name);
+  const create = bucket !== undefined && mayCreate && (
+    <Button variant="primary" icon={Plus} onClick={() => setIsCreating(true)}>
+      New key
+    </Button>
+  );
+  return (
+    <Page
+      title="Data"
+      description="Browse and edit keys, and see them change as clients write."
+      actions={create}
+    >
+      <Loaded query={bucketsQuery}>
+        {() => (
+          <>
+            <Filters
+              bucket={name}
+              prefix={prefix}
+              group={group}
+              onBucket={(next) => navigate(`/data?${new URLSearchParams({ bucket: next })}`)}
+              onPrefix={(next) => navigate(linkWith({ prefix: next }), { replace: true })}
+              onGroup={(next) => navigate(linkWith({ group: next, key: '' }), { replace: true })}
+            />
+            {bucket !== undefined ? (
+              <Panes bucket={bucket} scope={scope} selected={selected} linkTo={(key) => linkWith({ key })} />
+            ) : (
+              <MissingBucket name={name} />
+            )}
+          </>
+        )}
+      </Loaded>
+      {isCreating && bucket !== undefined && (
+        <CreateDialog
+          scope={scope}
+          bucket={bucket}
+          onCreated={({ key }) => navigate(linkWith({ key: keyText(key) }))}
+          onClose={() => setIsCreating(false)}
+        />
+      )}
+    </Page>
+  );
+}
+
+function MissingBucket({ name }: { readonly name: string }): ReactElement {
+  if (usePermissions().prefixes('read', name).length === 0) {
+    return <Denied requires={`the read permission on the bucket ${name}`} />;
+  }
+  return (
+    <Empty icon={Database} title="Bucket not found">
+      The cluster has no bucket named {name}. Choose another bucket.
+    </Empty>
+  );
+}
+
+interface PanesProps {
+  readonly bucket: Bucket;
+  readonly scope: Scope;
+  readonly selected: string | undefined;
+  linkTo(key: string): string;
+}
+
+function Panes({ bucket, scope, selected, linkTo }: PanesProps): ReactElement {
+  const { may, prefixes } = usePermissions();
+  const range = { ...scope, key: scope.prefix };
+  const address = { ...scope, key: keyOfText(selected ?? '') };
+  return (
+    <div className="data-panes">
+      {may('read', bucket.name, guardedKey(range)) ? (
+        <KeyList key={keyLink('data', range)} scope={scope} selected={selected} linkTo={linkTo} />
+      ) : (
+        <div className="card">
+          <Empty icon={Lock} title="Permission denied">
+            In this bucket, you can list only the keys that have no group and start with one of these
+            prefixes: <code>{listText(prefixes('read', bucket.name).map(keyText))}</code>
+          </Empty>
+        </div>
+      )}
+      {selected === undefined && (
+        <div className="card data-placeholder">
+          <Empty icon={MousePointerClick} title="Select a key">
+            Choose a key from the list to see its value.
+          </Empty>
+        </div>
+      )}
+      {selected !== undefined &&
+        (may('read', bucket.name, guardedKey(address)) ? (
+          <KeyDetail key={keyLink('data', address)} address={address} bucket={bucket} />
+        ) : (
+          <div className="card">
+            <Denied requires="the read permission on the selected key" />
+          </div>
+        ))}
+    </div>
+  );
 }

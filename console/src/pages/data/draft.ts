@@ -1,0 +1,47 @@
+/** A value while it is being edited. A draft that the user doesn't change converts back to exactly the same bytes. */
+
+import { bytesOf, utf8Of } from '../../text/bytes.ts';
+import { bytesOfHex, hexOf, jsonProblem, looksBinary } from '../../text/values.ts';
+
+export type DraftFormat = 'Text' | 'JSON' | 'Hex';
+
+export interface Draft {
+  readonly format: DraftFormat;
+  /** A text area turns every line break into a line feed. */
+  readonly text: string;
+  readonly lineBreak: '\n' | '\r\n';
+}
+
+/** Returns undefined if a text area can't hold the bytes, because they are binary or have mixed line breaks. */
+export function draftAs(format: DraftFormat, data: Uint8Array): Draft | undefined {
+  if (format === 'Hex') return { format, text: hexOf(data, ' '), lineBreak: '\n' };
+  const text = utf8Of(data);
+  if (text === undefined || looksBinary(text)) return undefined;
+  if (!text.includes('\r')) return { format, text, lineBreak: '\n' };
+  if (/\r(?!\n)|(?<!\r)\n/.test(text)) return undefined;
+  return { format, text: text.replaceAll('\r\n', '\n'), lineBreak: '\r\n' };
+}
+
+export function draftOf(data: Uint8Array, contentType: string): Draft {
+  const draft = draftAs('Text', data) ?? (draftAs('Hex', data) as Draft);
+  const meansJson = /json/i.test(contentType) || /^\s*[[{]/.test(draft.text);
+  const isJson = draft.format === 'Text' && meansJson && jsonProblem(draft.text) === undefined;
+  return isJson ? { ...draft, format: 'JSON' } : draft;
+}
+
+/** Returns undefined for invalid hex. */
+export function dataOf({ format, text, lineBreak }: Draft): Uint8Array | undefined {
+  return format === 'Hex' ? bytesOfHex(text) : bytesOf(text.replaceAll('\n', lineBreak));
+}
+
+const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Parses a duration in the CLI's syntax, such as `1h30m`. Returns undefined unless it is valid and positive. */
+export function ttlMsOf(text: string): number | undefined {
+  const compact = text.replace(/\s/g, '');
+  if (!/^(\d{1,12}(ms|[smhd]))+$/.test(compact)) return undefined;
+  const parts = [...compact.matchAll(/(\d+)(ms|[smhd])/g)];
+  return (
+    parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (unitMs[unit] ?? 0), 0) || undefined
+  );
+}

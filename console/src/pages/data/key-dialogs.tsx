@@ -1,0 +1,114 @@
+/** The dialogs that change an existing key. `target` is the key's state when the dialog opened, and live updates don't replace it. */
+
+import { type ReactElement, useMemo, useState } from 'react';
+import { ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
+import type { GetResponse } from '../../gen/kindred/v1/kv_pb.ts';
+import { keyText } from '../../text/bytes.ts';
+import { Button } from '../../ui/button.tsx';
+import { Notice } from '../../ui/states.tsx';
+import { ValueView } from '../../ui/value-view.tsx';
+import { ttlMsOf } from './draft.ts';
+import { contentOf, formOf, ValueFields } from './value-fields.tsx';
+import { type DialogEvents, isValidTtl, TtlField, WriteDialog } from './write-dialog.tsx';
+import { deleteKey, replaceValue, setTtl, type Target } from './writes.ts';
+
+interface KeyDialogProps extends DialogEvents {
+  readonly target: Target;
+}
+
+const consequences: Readonly<Record<number, string>> = {
+  [ConflictPolicy.SIBLINGS]: 'If you save, Kindred keeps both writes as siblings.',
+  [ConflictPolicy.LAST_WRITE_WINS]: 'If you save, your value overwrites that change.',
+  [ConflictPolicy.LINEARIZABLE]: 'Kindred will reject your value unless you choose to replace that change.',
+};
+
+/** Identifies the versions of a key. Its context can change without a write. */
+function versionsOf({ versions, revision }: GetResponse): string {
+  const dots = versions.map(({ dot }) => `${dot?.replica}.${dot?.epoch}.${dot?.counter}`);
+  return `${revision} ${dots}`;
+}
+
+export function EditDialog(props: KeyDialogProps & { readonly current: GetResponse }): ReactElement {
+  const { target: opened, current, ...events } = props;
+  const [target, setTarget] = useState(opened);
+  const [form, setForm] = useState(() => {
+    const body = opened.seen.versions[0]?.body;
+    return formOf(body?.case === 'value' ? body.value : undefined);
+  });
+  const content = useMemo(() => contentOf(form, target.bucket), [form, target.bucket]);
+  const [newer, ...siblings] = current.versions;
+  return (
+    <WriteDialog
+      title="Edit the value"
+      action="Save"
+      wide
+      inputs={[form, target]}
+      prepare={typeof content === 'string' ? undefined : () => replaceValue(target, content)}
+      {...events}
+    >
+      <code className="muted">{keyText(target.address.key)}</code>
+      <ValueFields form={form} content={content} onChange={setForm} />
+      {versionsOf(current) !== versionsOf(target.seen) && (
+        <>
+          <Notice tone="warning">
+            This key {newer === undefined ? 'was deleted or expired' : 'changed'} after you started editing.{' '}
+            {consequences[target.bucket.conflictPolicy]}
+          </Notice>
+          {siblings.length === 0 && (
+            <>
+              {newer !== undefined && <ValueView version={newer} />}
+              <div>
+                <Button small onClick={() => setTarget({ ...target, seen: current })}>
+                  Replace this change when I save
+                </Button>
+              </div>
+            </>
+          )}
+        </>
+      )}
+    </WriteDialog>
+  );
+}
+
+export function TtlDialog({ target, ...events }: KeyDialogProps): ReactElement {
+  const [ttl, setText] = useState('');
+  const { revision, versions } = target.seen;
+  return (
+    <WriteDialog
+      title="Set the TTL"
+      action="Save"
+      inputs={[ttl]}
+      prepare={isValidTtl(ttl) ? () => setTtl(target, ttlMsOf(ttl)) : undefined}
+      {...events}
+    >
+      <p>
+        Kindred deletes <code>{keyText(target.address.key)}</code> when the TTL runs out. To keep the key
+        permanently, leave the field empty.
+        {revision !== undefined &&
+          versions[0]?.body.case === 'merged' &&
+          ' In a linearizable bucket, a new TTL can only extend the lifetime of a CRDT.'}
+      </p>
+      <TtlField value={ttl} placeholder="Never expires" onChange={setText} />
+    </WriteDialog>
+  );
+}
+
+export function DeleteDialog({ target, ...events }: KeyDialogProps): ReactElement {
+  const { length } = target.seen.versions;
+  return (
+    <WriteDialog
+      title="Delete this key?"
+      action="Delete"
+      destructive
+      inputs={[]}
+      prepare={() => deleteKey(target)}
+      {...events}
+    >
+      <p>
+        This deletes <code>{keyText(target.address.key)}</code>
+        {length > 1 && ` and its ${length} siblings`} from the bucket {target.bucket.name}. You can't undo a
+        deletion.
+      </p>
+    </WriteDialog>
+  );
+}

@@ -1,0 +1,58 @@
+import { type ReactElement, type ReactNode, useState } from 'react';
+import { ActionDialog } from '../../ui/dialog.tsx';
+import { Field } from '../../ui/field.tsx';
+import { Attempts, type Write } from './attempts.ts';
+import { ttlMsOf } from './draft.ts';
+
+export interface DialogEvents {
+  onWritten(result: string): void;
+  onClose(): void;
+}
+
+interface WriteDialogProps extends DialogEvents {
+  readonly title: string;
+  readonly action: string;
+  readonly wide?: boolean;
+  readonly destructive?: boolean;
+  /** Everything that the write depends on. Submitting the same inputs again retries the same request. */
+  readonly inputs: readonly unknown[];
+  /** Undefined while the form is invalid. */
+  readonly prepare: (() => Write | Promise<Write>) | undefined;
+  readonly children: ReactNode;
+}
+
+export function WriteDialog({ inputs, prepare, onWritten, ...dialog }: WriteDialogProps): ReactElement {
+  const [attempts] = useState(() => new Attempts());
+  return (
+    <ActionDialog
+      {...dialog}
+      disabled={prepare === undefined}
+      run={async () => prepare && onWritten(await attempts.run(inputs, prepare))}
+    />
+  );
+}
+
+export function isValidTtl(text: string): boolean {
+  return text === '' || ttlMsOf(text) !== undefined;
+}
+
+interface TtlFieldProps {
+  readonly value: string;
+  /** What an empty field means. */
+  readonly placeholder: string;
+  onChange(value: string): void;
+}
+
+export function TtlField({ value, placeholder, onChange }: TtlFieldProps): ReactElement {
+  const hint = 'Enter a duration, such as 30s, 1h30m or 7d.';
+  return (
+    <Field label="TTL" hint={isValidTtl(value) ? hint : <span className="data-problem">{hint}</span>}>
+      <input
+        placeholder={placeholder}
+        aria-invalid={!isValidTtl(value)}
+        value={value}
+        onChange={(event) => onChange(event.target.value)}
+      />
+    </Field>
+  );
+}

@@ -1,0 +1,121 @@
+/** The writes of the Data page. Each one affects only the state of the key that the user has seen. */
+
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { durationFromMs } from '@bufbuild/protobuf/wkt';
+import { keyValue } from '../../api/clients.ts';
+import { failureOf } from '../../api/failure.ts';
+import { timeoutMs } from '../../api/queries.ts';
+import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
+import { type GetResponse, GetResponse_State, type PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
+import { BlindWrite, type ValueSchema } from '../../gen/kindred/v1/types_pb.ts';
+import type { LinkedKey } from '../../shell/links.ts';
+import { keyMessage } from './address.ts';
+import { notApplied, type Write } from './attempts.ts';
+import type { ChangeInit } from './crdt-change.ts';
+
+export interface Target {
+  readonly address: LinkedKey;
+  readonly bucket: Bucket;
+  /** The state of the key that the user saw. */
+  readonly seen: GetResponse;
+}
+
+type ValueInit = MessageInitShape<typeof ValueSchema>;
+type PutInit = Exclude<MessageInitShape<typeof PutRequestSchema>, { $typeName: string }>;
+type Expiry = NonNullable<PutInit['expiry']>;
+
+const changed = 'the key has changed since you opened this dialog';
+const exists = 'a key with this name already exists. Choose another name, or open the key to edit it';
+
+function causality({
+  seen,
+}: Target): Pick<PutInit, 'condition'> | { causality: { case: 'context'; value: Uint8Array } } {
+  if (seen.revision === undefined) return { causality: { case: 'context', value: seen.context } };
+  if (seen.state === GetResponse_State.ABSENT)
+    return { condition: { test: { case: 'absent', value: true } } };
+  return { condition: { test: { case: 'revision', value: seen.revision } } };
+}
+
+function put(request: PutInit, rejection: string): Write {
+  return async (options) => {
+    const { applied, versionsHeld } = await keyValue.put({ ...request, options }, { timeoutMs });
+    if (applied === false) throw notApplied(rejection);
+    return versionsHeld > 1
+      ? 'The value was saved as a sibling of a concurrent write.'
+      : 'The value was saved.';
+  };
+}
+
+function after(ttlMs: number | undefined): Expiry {
+  return ttlMs === undefined ? { case: undefined } : { case: 'ttl', value: durationFromMs(ttlMs) };
+}
+
+/** Reads a key that is about to be created, and fails if it exists. */
+export async function absentTarget(address: LinkedKey, bucket: Bucket): Promise<Target> {
+  const request = { key: keyMessage(address), options: { omitData: true } };
+  const seen = await keyValue.get(request, { timeoutMs }).catch((error: unknown) => {
+    throw notApplied(failureOf(error).message);
+  });
+  if (seen.state !== GetResponse_State.ABSENT) throw notApplied(exists);
+  return { address, bucket, seen };
+}
+
+export function createValue(target: Target, value: ValueInit, ttlMs: number | undefined): Write {
+  // With last write wins, a context would not protect a value that was created after the read.
+  const guard =
+    target.bucket.conflictPolicy === ConflictPolicy.LAST_WRITE_WINS
+      ? { causality: { case: 'blind', value: BlindWrite.REJECT } as const }
+      : causality(target);
+  return put({ key: keyMessage(target.address), value, expiry: after(ttlMs), ...guard }, exists);
+}
+
+/** Replaces the value, and keeps its expiration time. */
+export function replaceValue(target: Target, value: ValueInit): Write {
+  const expireTime = target.seen.versions[0]?.expireTime;
+  // keep_expiry would make the value permanent if a concurrent write had replaced the version that the user saw.
+  const expiry: Expiry =
+    expireTime === undefined || target.seen.revision !== undefined
+      ? { case: 'keepExpiry', value: true }
+      : { case: 'expireTime', value: expireTime };
+  return put({ key: keyMessage(target.address), value, expiry, ...causality(target) }, changed);
+}
+
+/** Without a TTL, the key never expires. */
+export function setTtl(target: Target, ttlMs: number | undefined): Write {
+  const key = keyMessage(target.address);
+  const { revision, versions, context } = target.seen;
+  const body = versions[0]?.body;
+  // Touch can't shorten the lifetime of a linearizable key.
+  if (revision !== undefined && body?.case === 'value' && ttlMs !== undefined) {
+    return put({ key, value: body.value, expiry: after(ttlMs), ...causality(target) }, changed);
+  }
+  const expiry =
+    ttlMs === undefined
+      ? ({ case: 'never', value: true } as const)
+      : ({ case: 'ttl', value: durationFromMs(ttlMs) } as const);
+  return async (options) => {
+    const { applied } = await keyValue.touch({ key, expiry, context, options }, { timeoutMs });
+    if (!applied) throw notApplied('the key has been deleted or has expired');
+    return 'The TTL was saved.';
+  };
+}
+
+export function deleteKey(target: Target): Write {
+  const keepsLater =
+    target.bucket.conflictPolicy === ConflictPolicy.LAST_WRITE_WINS ? { keepsLater: true } : {};
+  const request = { key: keyMessage(target.address), ...causality(target), ...keepsLater };
+  return async (options) => {
+    const { applied, versionsHeld } = await keyValue.delete({ ...request, options }, { timeoutMs });
+    if (applied === false) throw notApplied(changed);
+    return versionsHeld > 1 ? 'A concurrent write survived the deletion.' : 'The deletion was applied.';
+  };
+}
+
+export function updateCrdt({ address, seen }: Target, change: ChangeInit, ttlMs?: number): Write {
+  const ttl = ttlMs === undefined ? {} : { ttl: durationFromMs(ttlMs) };
+  const request = { key: keyMessage(address), changes: [change], context: seen.context, ...ttl };
+  return async (options) => {
+    await keyValue.update({ ...request, options }, { timeoutMs });
+    return 'The change was applied.';
+  };
+}
