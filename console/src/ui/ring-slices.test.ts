@@ -7,7 +7,9 @@ function table(partitionBits: number): PlacementTable {
 }
 
 test('a small ring has one slice for each partition', () => {
-  expect(slicesOf(table(3)).map((replicas) => replicas.join(''))).toEqual('ac bc ac bc ac bc ac bc'.split(' '));
+  expect(slicesOf(table(3)).map((replicas) => replicas.join(''))).toEqual(
+    'ac bc ac bc ac bc ac bc'.split(' '),
+  );
 });
 
 test("a large ring is sampled, and the marked slice shows the key's own replicas", () => {

@@ -1,0 +1,107 @@
+import { type ReactElement, useState } from 'react';
+import { cluster } from '../../api/clients.ts';
+import { usePermissions } from '../../api/session.ts';
+import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
+import { ActionDialog } from '../../ui/dialog.tsx';
+import { Field } from '../../ui/field.tsx';
+import { Notice } from '../../ui/states.tsx';
+import { changedSettings, defaults, settingsFor, valuesOf } from './bucket-settings.ts';
+import { change } from './change.ts';
+
+interface SettingsProps {
+  /** Undefined creates a bucket. */
+  readonly bucket: Bucket | undefined;
+  onClose(): void;
+}
+
+export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement {
+  const isNew = bucket === undefined;
+  const before = isNew ? defaults : valuesOf(bucket);
+  const [name, setName] = useState(bucket?.name ?? '');
+  const [values, setValues] = useState(before);
+  const mayAdminister = usePermissions().may('administer', name);
+  const settings = changedSettings(before, values);
+  const isLinearizable = values.conflict_policy === 'linearizable';
+  const fixed = isNew ? [] : ['conflict_policy', ...(isLinearizable ? ['replication'] : [])];
+  return (
+    <ActionDialog
+      title={isNew ? 'Create a bucket' : `Change bucket ${name}`}
+      wide
+      action={isNew ? 'Create' : 'Save'}
+      disabled={!mayAdminister || (!isNew && Object.keys(settings).length === 0)}
+      run={() =>
+        change((options) => cluster[isNew ? 'createBucket' : 'updateBucket']({ name, settings }, options))
+      }
+      onClose={onClose}
+    >
+      {isNew && (
+        <Field label="Name" hint="Use up to 64 lowercase letters, digits, underscores, periods and hyphens.">
+          <input
+            required
+            pattern="[a-z0-9_.\-]{1,64}"
+            autoComplete="off"
+            value={name}
+            onChange={({ target }) => setName(target.value)}
+          />
+        </Field>
+      )}
+      <div className="columns cluster-fields">
+        {settingsFor(values).map(({ name, label, hint, options, range }) => {
+          const control = {
+            value: values[name],
+            disabled: fixed.includes(name),
+            onChange: ({ target }: { target: { value: string } }) =>
+              setValues({ ...values, [name]: target.value }),
+          };
+          return (
+            <Field key={name} label={label} hint={hint}>
+              {options === undefined ? (
+                <input
+                  type="number"
+                  min={range?.[0]}
+                  max={range?.[1]}
+                  placeholder={name === 'ttl_ms' ? 'None' : 'Default'}
+                  {...control}
+                />
+              ) : (
+                <select {...control}>
+                  {[...new Set([...options, before[name]])].map((option) => (
+                    <option key={option}>{option}</option>
+                  ))}
+                </select>
+              )}
+            </Field>
+          );
+        })}
+      </div>
+      {!mayAdminister && name !== '' && (
+        <Notice tone="warning">You need the administer permission on {name}.</Notice>
+      )}
+      {!isNew && 'replication' in settings && (
+        <Notice tone="warning">
+          A new replication factor starts a change that copies keys to new replicas or deletes them from old
+          ones.
+        </Notice>
+      )}
+    </ActionDialog>
+  );
+}
+
+export function DeleteDialog({ name, onClose }: { readonly name: string; onClose(): void }): ReactElement {
+  const [typed, setTyped] = useState('');
+  return (
+    <ActionDialog
+      title={`Delete bucket ${name}?`}
+      action="Delete the bucket"
+      destructive
+      disabled={typed !== name}
+      run={() => change((options) => cluster.deleteBucket({ name }, options))}
+      onClose={onClose}
+    >
+      <p>This permanently deletes the bucket and all its keys from every node. You can't undo it.</p>
+      <Field label="To confirm, type the bucket's name">
+        <input autoComplete="off" value={typed} onChange={({ target }) => setTyped(target.value)} />
+      </Field>
+    </ActionDialog>
+  );
+}

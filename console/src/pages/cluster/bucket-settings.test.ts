@@ -1,0 +1,30 @@
+import { create } from '@bufbuild/protobuf';
+import { expect, test } from 'vitest';
+import { BucketSchema, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
+import { Durability } from '../../gen/kindred/v1/types_pb.ts';
+import { changedSettings, defaults, valuesOf } from './bucket-settings.ts';
+
+const values = valuesOf(
+  create(BucketSchema, {
+    conflictPolicy: ConflictPolicy.LAST_WRITE_WINS,
+    defaultDurability: Durability.SYNC_ONE,
+    defaultTtl: { seconds: 90n },
+  }),
+);
+
+test('spells the values as a configuration file does', () => {
+  expect(values).toMatchObject({
+    conflict_policy: 'last-write-wins',
+    durability: 'sync-one',
+    ttl_ms: '90000',
+  });
+});
+
+test('sends only the changes, with an empty value for a cleared field', () => {
+  expect(changedSettings(values, { ...values, ttl_ms: '' })).toEqual({ ttl_ms: '' });
+});
+
+test("omits the settings that the chosen policy doesn't support", () => {
+  const edited = { ...defaults, handoff: 'sloppy', conflict_policy: 'linearizable' };
+  expect(changedSettings(defaults, edited)).toEqual({ conflict_policy: 'linearizable' });
+});

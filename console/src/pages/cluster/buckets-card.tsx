@@ -1,0 +1,128 @@
+import { Pencil, Plus, Trash2 } from 'lucide-react';
+import { type ReactElement, useState } from 'react';
+import { Link } from 'wouter';
+import { useClusterStatus } from '../../api/cluster-status.ts';
+import { useBuckets } from '../../api/queries.ts';
+import { usePermissions } from '../../api/session.ts';
+import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
+import { durationText, listText, sizeText } from '../../text/format.ts';
+import { Button, IconButton } from '../../ui/button.tsx';
+import { Card, ScrollArea } from '../../ui/page.tsx';
+import { Loaded } from '../../ui/states.tsx';
+import { DeleteDialog, SettingsDialog } from './bucket-dialogs.tsx';
+import { valuesOf } from './bucket-settings.ts';
+
+type OpenDialog =
+  | { readonly kind: 'settings'; readonly bucket?: Bucket }
+  | { readonly kind: 'delete'; readonly bucket: Bucket };
+
+export function BucketsCard(): ReactElement {
+  const buckets = useBuckets();
+  const dropped = useClusterStatus().data?.droppedBuckets ?? [];
+  const mayCreate = usePermissions()
+    .prefixes('administer')
+    .some(({ length }) => length === 0);
+  const [dialog, setDialog] = useState<OpenDialog>();
+  const close = (): void => setDialog(undefined);
+  return (
+    <Card
+      title="Buckets"
+      description="The keys in a bucket share its replication and consistency settings."
+      actions={
+        mayCreate ? (
+          <Button icon={Plus} onClick={() => setDialog({ kind: 'settings' })}>
+            Create a bucket
+          </Button>
+        ) : undefined
+      }
+    >
+      <Loaded query={buckets}>
+        {(list) => (
+          <ScrollArea label="Table of buckets">
+            <table className="cluster-table">
+              <thead>
+                <tr>
+                  <th>Bucket</th>
+                  <th>Conflict policy</th>
+                  <th className="number">Replicas</th>
+                  <th>Reads</th>
+                  <th>Writes</th>
+                  <th>Durability</th>
+                  <th className="number">TTL</th>
+                  <th className="number">Value limit</th>
+                  <th>
+                    <span className="visually-hidden">Actions</span>
+                  </th>
+                </tr>
+              </thead>
+              <tbody>
+                {list.map((bucket) => (
+                  <BucketRow key={bucket.name} bucket={bucket} onOpen={setDialog} />
+                ))}
+              </tbody>
+            </table>
+          </ScrollArea>
+        )}
+      </Loaded>
+      {dropped.length > 0 && (
+        <p className="muted cluster-text">
+          The nodes are still deleting the keys of {listText(dropped)}. You can reuse a name after its keys
+          are gone.
+        </p>
+      )}
+      {dialog?.kind === 'settings' && <SettingsDialog bucket={dialog.bucket} onClose={close} />}
+      {dialog?.kind === 'delete' && <DeleteDialog name={dialog.bucket.name} onClose={close} />}
+    </Card>
+  );
+}
+
+function BucketRow({
+  bucket,
+  onOpen,
+}: {
+  readonly bucket: Bucket;
+  onOpen(dialog: OpenDialog): void;
+}): ReactElement {
+  const { may, prefixes } = usePermissions();
+  const { name, defaultTtl, maxValueBytes } = bucket;
+  const values = valuesOf(bucket);
+  return (
+    <tr>
+      <th scope="row" title={name}>
+        {prefixes('read', name).length > 0 ? (
+          <Link href={`/data?${new URLSearchParams({ bucket: name })}`}>{name}</Link>
+        ) : (
+          name
+        )}
+      </th>
+      <td>{values.conflict_policy}</td>
+      <td className="number">{values.replication}</td>
+      <td>{values.read_level}</td>
+      <td>
+        {values.write_level}
+        {values.handoff === 'sloppy' && ', sloppy'}
+      </td>
+      <td>{values.durability}</td>
+      <td className="number">{defaultTtl === undefined ? '–' : durationText(defaultTtl)}</td>
+      <td className="number">{sizeText(maxValueBytes)}</td>
+      <td className="cluster-actions">
+        {may('administer', name) && (
+          <>
+            <IconButton
+              icon={Pencil}
+              label={`Change ${name}`}
+              onClick={() => onOpen({ kind: 'settings', bucket })}
+            />
+            {name !== 'default' && (
+              <IconButton
+                icon={Trash2}
+                label={`Delete ${name}`}
+                onClick={() => onOpen({ kind: 'delete', bucket })}
+              />
+            )}
+          </>
+        )}
+      </td>
+    </tr>
+  );
+}

@@ -1,0 +1,137 @@
+import { type ReactElement, useState } from 'react';
+import { isChanging, useClusterStatus } from '../../api/cluster-status.ts';
+import { useTopology } from '../../api/queries.ts';
+import { usePermissions } from '../../api/session.ts';
+import {
+  ChangeStep,
+  type ClusterMember,
+  type ClusterStatus,
+  MemberState,
+} from '../../gen/kindred/v1/cluster_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { countText, percentText, sizeText } from '../../text/format.ts';
+import { Badge } from '../../ui/badge.tsx';
+import { Button } from '../../ui/button.tsx';
+import { Meter } from '../../ui/meter.tsx';
+import { NodeName, NodeStateBadge, nodeColor } from '../../ui/node.tsx';
+import { NodeLink } from '../../ui/node-link.tsx';
+import { Card, ScrollArea } from '../../ui/page.tsx';
+import { Loaded } from '../../ui/states.tsx';
+import { ChangeProgress } from './change-progress.tsx';
+import type { Draft } from './draft.ts';
+import { PlanDialog } from './plan-dialog.tsx';
+
+export function MembersCard(): ReactElement {
+  const status = useClusterStatus();
+  const nodes = useTopology().data?.nodes ?? [];
+  const [draft, setDraft] = useState<Draft>();
+  const mayAdminister = usePermissions().may('administer');
+  const step = status.data?.change?.step;
+  // A plan may replace a change only during its copy phase.
+  const mayPlan = mayAdminister && status.isSuccess && step !== ChangeStep.BOTH && step !== ChangeStep.TIDY;
+  const down = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
+  return (
+    <Card
+      title="Membership"
+      description={
+        <>
+          To add a node, start it with <code>kindred server --join</code>. It waits here until a change adds
+          it.
+        </>
+      }
+      actions={mayPlan ? <Button onClick={() => setDraft(new Map())}>Plan a change</Button> : undefined}
+    >
+      <Loaded query={status}>
+        {(data) => (
+          <>
+            <ChangeProgress status={data} down={down} mayAbort={mayAdminister} />
+            <MemberTable
+              status={data}
+              down={down}
+              onAdd={mayPlan ? (id) => setDraft(new Map([[id, { action: 'add' }]])) : undefined}
+            />
+            {draft !== undefined && (
+              <PlanDialog status={data} down={down} initial={draft} onClose={() => setDraft(undefined)} />
+            )}
+          </>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+interface TableProps {
+  readonly status: ClusterStatus;
+  readonly down: readonly string[];
+  readonly onAdd: ((id: string) => void) | undefined;
+}
+
+function MemberTable({ status, down, onAdd }: TableProps): ReactElement {
+  const showsProgress = isChanging(status);
+  return (
+    <ScrollArea label="Table of members and waiting nodes">
+      <table className="cluster-table">
+        <thead>
+          <tr>
+            <th>Node</th>
+            <th>Role</th>
+            <th>Address</th>
+            <th>Zone</th>
+            <th className="number">Weight</th>
+            <th>Ownership</th>
+            {showsProgress && <th>Progress</th>}
+          </tr>
+        </thead>
+        <tbody>
+          {status.members.map((member) => {
+            const { id, state, address, zone, weight, ownedFraction } = member;
+            const isWaiting = state === MemberState.WAITING;
+            return (
+              <tr key={id}>
+                <th scope="row">{isWaiting ? <NodeName id={id} /> : <NodeLink id={id} />}</th>
+                <td>
+                  <Role member={member} /> {down.includes(id) && <NodeStateBadge state={NodeState.FAILED} />}
+                </td>
+                <td title={address}>{address}</td>
+                <td title={zone}>{zone}</td>
+                <td className="number">{weight}</td>
+                <td>
+                  {isWaiting && onAdd !== undefined ? (
+                    <Button small variant="primary" aria-label={`Add ${id}`} onClick={() => onAdd(id)}>
+                      Add
+                    </Button>
+                  ) : (
+                    <Meter fraction={ownedFraction} color={nodeColor(id)}>
+                      {percentText(ownedFraction)}
+                    </Meter>
+                  )}
+                </td>
+                {showsProgress && (
+                  <td className="cluster-wide">{!isWaiting && <Progress member={member} />}</td>
+                )}
+              </tr>
+            );
+          })}
+        </tbody>
+      </table>
+    </ScrollArea>
+  );
+}
+
+function Role({ member: { state, decides } }: { readonly member: ClusterMember }): ReactElement {
+  if (state === MemberState.WAITING) return <Badge tone="accent">Waiting to join</Badge>;
+  if (state === MemberState.JOINING) return <Badge tone="accent">Joining</Badge>;
+  if (state === MemberState.LEAVING) return <Badge tone="warning">Leaving</Badge>;
+  return <Badge>{decides ? 'Member and voter' : 'Member'}</Badge>;
+}
+
+function Progress({ member: { progress } }: { readonly member: ClusterMember }): ReactElement {
+  if (progress === undefined) return <span className="muted">No report yet</span>;
+  const { done, partitions, partitionsDone, bytes } = progress;
+  if (partitions === 0) return <span className="muted">{done ? 'Ready' : 'Working'}</span>;
+  return (
+    <Meter fraction={partitionsDone / partitions}>
+      {countText(partitionsDone)} of {countText(partitions)} partitions, {sizeText(bytes)}
+    </Meter>
+  );
+}

@@ -1,0 +1,102 @@
+/** Shows how each member sees every other member. */
+
+import type { ReactElement } from 'react';
+import type { MemberHealth, PeerView } from '../../gen/kindred/v1/diagnostic_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { Badge } from '../../ui/badge.tsx';
+import { NodeLink } from '../../ui/node-link.tsx';
+import { Card, ScrollArea } from '../../ui/page.tsx';
+import { phiText } from './peer-views.ts';
+
+/** A larger matrix shows phi only in tooltips, so that it fits on the screen. */
+const detailedMax = 12;
+
+export function Matrix({ members }: { readonly members: readonly MemberHealth[] }): ReactElement {
+  if (members.length < 2) {
+    return (
+      <Card title="Who sees whom">
+        <p className="muted">
+          When you add more nodes, this matrix shows which of them can reach each other.
+        </p>
+      </Card>
+    );
+  }
+  const isDense = members.length > detailedMax;
+  return (
+    <Card title="Who sees whom" description="Each row shows how one node sees the others.">
+      <ScrollArea label="Matrix of failure detector states">
+        <table className={`nodes-matrix ${isDense ? 'dense' : ''}`}>
+          <thead>
+            <tr>
+              <th>
+                <span className="visually-hidden">Observer</span>
+              </th>
+              {members.map(({ nodeId }) => (
+                <th key={nodeId} title={nodeId}>
+                  {isDense ? <span>{nodeId}</span> : <NodeLink id={nodeId} />}
+                </th>
+              ))}
+            </tr>
+          </thead>
+          <tbody>
+            {members.map((observer) => (
+              <Row key={observer.nodeId} observer={observer} members={members} isDense={isDense} />
+            ))}
+          </tbody>
+        </table>
+      </ScrollArea>
+      <p className="muted nodes-note">
+        The number is phi, which measures how overdue a heartbeat is. At phi 1, the chance that the heartbeat
+        will still arrive is 10%, and at phi 2 it is 1%. By default, a node becomes{' '}
+        <Badge tone="warning">Suspect</Badge> at 5 and can be declared <Badge tone="danger">Failed</Badge> at
+        8. Phi stays at 0 for a node that is monitored only through gossip.
+      </p>
+    </Card>
+  );
+}
+
+interface RowProps {
+  readonly observer: MemberHealth;
+  readonly members: readonly MemberHealth[];
+  readonly isDense: boolean;
+}
+
+function Row({ observer, members, isDense }: RowProps): ReactElement {
+  const views = new Map(observer.peers.map((view) => [view.nodeId, view]));
+  return (
+    <tr>
+      <th scope="row">
+        <NodeLink id={observer.nodeId} />
+      </th>
+      {observer.error === undefined ? (
+        members.map(({ nodeId }) => cell(observer.nodeId, nodeId, views.get(nodeId), isDense))
+      ) : (
+        <td colSpan={members.length} data-tone="neutral" title={observer.error.message}>
+          No report
+        </td>
+      )}
+    </tr>
+  );
+}
+
+function cell(observer: string, id: string, view: PeerView | undefined, isDense: boolean): ReactElement {
+  if (view === undefined) return <td key={id} />;
+  const [tone, state] =
+    view.state === NodeState.UP
+      ? ['success', 'Up']
+      : view.state === NodeState.FAILED
+        ? ['danger', 'Failed']
+        : ['warning', 'Suspect'];
+  const phi = phiText(view.phi);
+  return (
+    <td key={id} data-tone={tone} title={`${observer} sees ${id} as ${state.toLowerCase()}, with phi ${phi}`}>
+      {isDense ? (
+        view.state !== NodeState.UP && state[0]
+      ) : (
+        <>
+          {phi} <small>{state}</small>
+        </>
+      )}
+    </td>
+  );
+}

@@ -1,0 +1,78 @@
+import { durationMs } from '@bufbuild/protobuf/wkt';
+import { type ReactElement, useEffect, useRef } from 'react';
+import { sentence } from '../../api/failure.ts';
+import type { MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
+import { type Node, NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { countText, durationText } from '../../text/format.ts';
+import { NodeStateBadge } from '../../ui/node.tsx';
+import { Card } from '../../ui/page.tsx';
+import { Notice } from '../../ui/states.tsx';
+
+interface DetailsProps {
+  readonly node: Node;
+  readonly health: MemberHealth | undefined;
+}
+
+export function NodeDetails({ node, health }: DetailsProps): ReactElement {
+  const element = useRef<HTMLDivElement>(null);
+  const shownId = useRef(node.id);
+  // On a small screen or below a long table, the details would change out of sight.
+  useEffect(() => {
+    if (shownId.current !== node.id) element.current?.scrollIntoView({ block: 'nearest' });
+    shownId.current = node.id;
+  }, [node.id]);
+  const problem =
+    health?.error?.message ??
+    (node.state === NodeState.UP ? '' : `${node.id} may be down: ${node.stateReason}`);
+  return (
+    <div ref={element} className="nodes-details">
+      <Card title={`Node ${node.id}`} actions={<NodeStateBadge state={node.state} />}>
+        {problem !== '' && (
+          <Notice tone={node.state === NodeState.FAILED ? 'danger' : 'warning'}>{sentence(problem)}</Notice>
+        )}
+        {health?.alarms
+          .filter(({ peerId }) => peerId === '')
+          .map(({ problem, remedy }) => (
+            <Notice key={problem} tone="warning">
+              {problem} {remedy}
+            </Notice>
+          ))}
+        <dl>
+          {factsOf(node, health).map(
+            ([label, value]) =>
+              value !== undefined && (
+                <div key={label}>
+                  <dt className="muted">{label}</dt>
+                  <dd>{typeof value === 'bigint' ? countText(value) : value}</dd>
+                </div>
+              ),
+          )}
+        </dl>
+      </Card>
+    </div>
+  );
+}
+
+function factsOf(node: Node, health: MemberHealth | undefined): [string, string | bigint | undefined][] {
+  const { gauges = {}, counters, uptime } = health ?? {};
+  const skewMs = node.clockSkew && durationMs(node.clockSkew);
+  const delayMs = gauges['event_loop_delay_ms'];
+  return [
+    ['Client address', node.address],
+    ['Peer address', node.peerAddress],
+    ['Weight', String(node.weight)],
+    ['Uptime', uptime && durationText(uptime)],
+    ['Last heartbeat', node.lastHeartbeatAgo && `${durationText(node.lastHeartbeatAgo)} ago`],
+    ['Clock', skewMs ? `${durationText(Math.abs(skewMs))} ${skewMs > 0 ? 'ahead' : 'behind'}` : undefined],
+    ['Event loop delay', delayMs === undefined ? undefined : durationText(Number(delayMs))],
+    ['Client connections', gauges['client_connections']],
+    ['Reads', counters?.reads],
+    ['Writes', counters?.writes],
+    ['Failed requests', counters?.errors],
+    ['Hints held for others', gauges['hints_pending']],
+    ['Hints replayed', counters?.hintsReplayed],
+    ['Read repairs', counters?.readRepairs],
+    ['Anti-entropy repairs', counters?.antiEntropyRepairs],
+    ['Certificate days left', gauges['certificate_days_left']],
+  ];
+}

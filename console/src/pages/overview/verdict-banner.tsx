@@ -1,0 +1,61 @@
+import { useQueries } from '@tanstack/react-query';
+import { ArrowRightLeft, CircleCheck, CircleHelp, OctagonAlert, TriangleAlert } from 'lucide-react';
+import type { ReactElement } from 'react';
+import { topology as topologyClient } from '../../api/clients.ts';
+import { useClusterStatus } from '../../api/cluster-status.ts';
+import { timeoutMs, useBuckets } from '../../api/queries.ts';
+import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
+import type { Topology } from '../../gen/kindred/v1/topology_pb.ts';
+import type { PlacementTable } from '../../ui/ring-slices.ts';
+import { verdictOf } from './verdict.ts';
+
+const icons = {
+  success: CircleCheck,
+  accent: ArrowRightLeft,
+  warning: TriangleAlert,
+  danger: OctagonAlert,
+  neutral: CircleHelp,
+};
+
+interface VerdictProps {
+  readonly topology: Topology;
+  /** The ID of the node that serves the console. */
+  readonly observer: string;
+  readonly alarms: number;
+  readonly isStale: boolean;
+}
+
+export function VerdictBanner({ topology, observer, alarms, isStale }: VerdictProps): ReactElement {
+  const placements = usePlacements(topology.epoch);
+  const step = useClusterStatus().data?.change?.step ?? ChangeStep.UNSPECIFIED;
+  const { tone, sentence } = isStale
+    ? { tone: 'neutral' as const, sentence: 'The current state of the cluster is unknown.' }
+    : verdictOf({ nodes: topology.nodes, placements, alarms, step });
+  const Icon = icons[tone];
+  return (
+    <div className="overview-verdict" data-tone={tone}>
+      <Icon aria-hidden size={26} />
+      <div>
+        <p role="status" aria-label="Verdict">
+          {sentence}
+        </p>
+        <span className="muted">
+          Cluster {topology.clusterId}, map version {String(topology.epoch)}, as seen by {observer}
+        </span>
+      </div>
+    </div>
+  );
+}
+
+/** Returns one placement table for each replication factor in use, or undefined until all of them have loaded. */
+function usePlacements(epoch: bigint): readonly PlacementTable[] | undefined {
+  const buckets = useBuckets().data;
+  const names = new Map(buckets?.map(({ replication, name }) => [replication, name]));
+  const tables = useQueries({
+    queries: [...names.values()].map((bucket) => ({
+      queryKey: ['placement', bucket, String(epoch)],
+      queryFn: () => topologyClient.getPlacement({ bucket }, { timeoutMs }),
+    })),
+  }).flatMap(({ data }) => data ?? []);
+  return buckets !== undefined && tables.length === names.size ? tables : undefined;
+}

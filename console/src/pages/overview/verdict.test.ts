@@ -1,0 +1,32 @@
+import { expect, test } from 'vitest';
+import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { type Observations, verdictOf } from './verdict.ts';
+
+const ids = ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id }));
+const three = { partitionBits: 2, replication: 3, nodes: ids, homes: [0, 1, 2, 1, 2, 3, 2, 3, 0, 3, 0, 1] };
+const two = { ...three, replication: 2, homes: [0, 1, 1, 2, 2, 3, 3, 0] };
+const states: Record<string, NodeState> = { u: NodeState.UP, s: NodeState.SUSPECT, f: NodeState.FAILED };
+
+test.each<[string, Partial<Observations>, string, string]>([
+  ['uuuu', {}, 'success', 'All 4 nodes are up, and the cluster is healthy.'],
+  ['u', {}, 'success', 'The only node is up, and the cluster is healthy.'],
+  ['uuuu', { alarms: 1 }, 'warning', 'All 4 nodes are up, but 1 alarm needs attention.'],
+  ['uu', { step: ChangeStep.COPY }, 'accent', 'Both nodes are up, and a membership change is in progress.'],
+  ['uuuf', {}, 'warning', 'n4 is down, but every key still has a quorum.'],
+  ['uuuf', { placements: undefined }, 'warning', 'n4 is down.'],
+  ['uuuf', { step: ChangeStep.BOTH }, 'warning', 'n4 is down, and a membership change is in progress.'],
+  ['uuff', {}, 'danger', 'n3 and n4 are down, so about 50% of the keys have no quorum.'],
+  ['uusf', {}, 'danger', 'n4 is down and n3 may be down, so about 50% of the keys may have no quorum.'],
+  ['ufff', {}, 'danger', 'n2, n3 and n4 are down, so the keys have no quorum.'],
+  [
+    'uuuf',
+    { placements: [three, two] },
+    'danger',
+    'n4 is down, so about 50% of the keys in buckets with 2 replicas have no quorum.',
+  ],
+])('states %s with %o', (letters, more, tone, sentence) => {
+  const nodes = [...letters].map((letter, at) => ({ id: `n${at + 1}`, state: states[letter] as NodeState }));
+  const observations = { nodes, placements: [three], alarms: 0, step: ChangeStep.UNSPECIFIED, ...more };
+  expect(verdictOf(observations)).toEqual({ tone, sentence });
+});

@@ -1,0 +1,81 @@
+/** Sums up the health of the cluster in one sentence. */
+
+import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
+import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { listText, percentText, plural } from '../../text/format.ts';
+import type { PlacementTable } from '../../ui/ring-slices.ts';
+
+export interface Observations {
+  readonly nodes: readonly { readonly id: string; readonly state: NodeState }[];
+  /** One table for each replication factor in use. Undefined while any of them is unknown. */
+  readonly placements: readonly PlacementTable[] | undefined;
+  readonly alarms: number;
+  readonly step: ChangeStep;
+}
+
+export interface Verdict {
+  readonly tone: 'success' | 'accent' | 'warning' | 'danger';
+  readonly sentence: string;
+}
+
+export function verdictOf(observations: Observations): Verdict {
+  const { nodes, alarms, step } = observations;
+  const isChanging = step !== ChangeStep.UNSPECIFIED;
+  if (nodes.some(({ state }) => state !== NodeState.UP)) {
+    const { tone, sentence } = outageVerdict(observations);
+    return { tone, sentence: `${sentence}${isChanging ? ', and a membership change is in progress' : ''}.` };
+  }
+  const up =
+    ['The only node is up', 'Both nodes are up'][nodes.length - 1] ?? `All ${nodes.length} nodes are up`;
+  const change = isChanging ? ' and a membership change is in progress' : '';
+  if (alarms > 0) {
+    const problems = plural(alarms, 'alarm needs', 'alarms need');
+    return { tone: 'warning', sentence: `${up}${change}, but ${problems} attention.` };
+  }
+  if (isChanging) return { tone: 'accent', sentence: `${up},${change}.` };
+  return { tone: 'success', sentence: `${up}, and the cluster is healthy.` };
+}
+
+function outageVerdict({ nodes, placements, step }: Observations): Verdict {
+  const failed = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
+  const suspect = nodes
+    .filter(({ state }) => state !== NodeState.FAILED && state !== NodeState.UP)
+    .map(({ id }) => id);
+  const outage = [
+    ...(failed.length > 0 ? [`${subject(failed)} ${failed.length === 1 ? 'is' : 'are'} down`] : []),
+    ...(suspect.length > 0 ? [`${subject(suspect)} may be down`] : []),
+  ].join(' and ');
+  if (placements === undefined) return { tone: 'warning', sentence: outage };
+  const lost = lostQuorumText(placements, failed);
+  if (lost !== undefined) return { tone: 'danger', sentence: `${outage}, so ${lost} have no quorum` };
+  const atRisk = lostQuorumText(placements, [...failed, ...suspect]);
+  if (atRisk !== undefined) return { tone: 'danger', sentence: `${outage}, so ${atRisk} may have no quorum` };
+  // The joint phase also requires a quorum of the new replicas, which the tables don't list.
+  if (step === ChangeStep.BOTH) return { tone: 'warning', sentence: outage };
+  return { tone: 'warning', sentence: `${outage}, but every key still has a quorum` };
+}
+
+function subject(ids: readonly string[]): string {
+  return ids.length > 3 ? `${ids.length} nodes` : listText(ids);
+}
+
+/** Describes the keys without a quorum. If the buckets differ, it describes those that are affected most. */
+function lostQuorumText(placements: readonly PlacementTable[], down: readonly string[]): string | undefined {
+  const shares = placements.map((table) => shareWithoutQuorum(table, down));
+  const worst = Math.max(0, ...shares);
+  if (worst === 0) return undefined;
+  const keys = worst === 1 ? 'the keys' : `about ${percentText(worst)} of the keys`;
+  if (shares.every((share) => share === worst)) return keys;
+  return `${keys} in buckets with ${plural(placements[shares.indexOf(worst)]?.replication ?? 0, 'replica')}`;
+}
+
+function shareWithoutQuorum({ nodes, homes, replication }: PlacementTable, down: readonly string[]): number {
+  const isUp = nodes.map(({ id }) => !down.includes(id));
+  let lacking = 0;
+  for (let first = 0; first < homes.length; first += replication) {
+    let up = 0;
+    for (let rank = 0; rank < replication; rank++) if (isUp[homes[first + rank] ?? -1]) up++;
+    if (2 * up <= replication) lacking++;
+  }
+  return (lacking * replication) / homes.length;
+}

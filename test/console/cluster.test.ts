@@ -1,0 +1,158 @@
+/**
+ * Operates a real cluster through the Overview, Nodes and Cluster pages.
+ * @module-tag slow
+ */
+
+import { join } from 'node:path';
+import type { Browser, Locator, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { freePorts } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
+import { quickFlags, RealCluster, RealNode, until } from '../support/clusters/real-cluster.ts';
+import { consoleFlags, launchBrowser, openTab, type Tab } from './browser.ts';
+
+let cluster: RealCluster;
+let n1: RealNode;
+let joiner: RealNode | undefined;
+let browser: Browser;
+let tab: Tab;
+let page: Page;
+
+beforeAll(async () => {
+  [cluster, browser] = await Promise.all([
+    RealCluster.start({ flags: [...quickFlags, ...consoleFlags] }),
+    launchBrowser(),
+  ]);
+  n1 = cluster.nodes[0] as RealNode;
+  tab = await openTab(browser, `http://127.0.0.1:${n1.ports.http}/console/overview`);
+  page = tab.page;
+});
+
+afterEach(() => {
+  expect(tab.errors).toEqual([]);
+});
+
+afterAll(async () => {
+  await browser?.close();
+  joiner?.channel.close();
+  await joiner?.kill('SIGKILL');
+  await cluster?.[Symbol.asyncDispose]();
+});
+
+const visit = (name: string) => page.getByRole('navigation').getByRole('link', { name }).click();
+const press = (name: string) => page.getByRole('button', { name, exact: true }).click();
+const card = (name: string) => page.getByRole('region', { name, exact: true });
+const verdict = (text: string) => page.getByRole('status', { name: 'Verdict' }).getByText(text).waitFor();
+
+function row(within: Locator, name: string): Locator {
+  return within.getByRole('row').filter({ has: page.getByRole('rowheader', { name, exact: true }) });
+}
+
+async function submit(action: string): Promise<void> {
+  await press(action);
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+}
+
+function put(key: string): Promise<unknown> {
+  return n1.keyValue.put({ key: { key: Buffer.from(key) }, value: { data: Buffer.from('value') } });
+}
+
+test('reports a killed node, its hints and its recovery', async () => {
+  const n3 = cluster.nodes[2] as RealNode;
+  await verdict('All 3 nodes are up, and the cluster is healthy.');
+  await n3.kill('SIGKILL');
+  await verdict('n3 is down, but every key still has a quorum.');
+  const alarm = card('Alarms').getByRole('listitem').filter({ hasText: 'Start n3 or restore the network' });
+  await alarm.getByText('Reported by n1 and n2').waitFor();
+  await until(async () => {
+    await put('missed');
+    return /Writes[1-9]/.test((await card('Client requests').textContent()) ?? '');
+  });
+  expect(await tab.violations()).toEqual([]);
+
+  await card('Hash ring').getByRole('link', { name: 'n3' }).click();
+  await card('Node n3').getByText('n3 is down or unreachable').waitFor();
+  const member = row(card('Members'), 'n3');
+  await member.getByText('Failed').waitFor();
+  await member.getByRole('cell', { name: /^[12]$/ }).waitFor();
+  await card('Who sees whom').getByTitle('n2 sees n3 as failed').waitFor();
+  expect(await tab.violations()).toEqual([]);
+
+  n3.start();
+  await card('Who sees whom').getByTitle('n3 sees n1 as up').waitFor();
+  await member.getByRole('cell', { name: '0', exact: true }).waitFor();
+  await visit('Overview');
+  await verdict('All 3 nodes are up, and the cluster is healthy.');
+});
+
+test('creates, changes and deletes a bucket', async () => {
+  await visit('Cluster');
+  await press('Create a bucket');
+  await page.getByLabel('Name', { exact: true }).fill('sessions');
+  await page.getByLabel('Conflict policy').selectOption('last-write-wins');
+  await page.getByLabel('Replication factor').fill('5');
+  await press('Create');
+  await page.getByRole('alert').getByText('Nothing was changed.').waitFor();
+  expect(await tab.violations()).toEqual([]);
+  await page.getByLabel('Replication factor').fill('');
+  await submit('Create');
+  const bucket = row(card('Buckets'), 'sessions');
+  await bucket.getByText('last-write-wins').waitFor();
+
+  await press('Change sessions');
+  await page.getByLabel('Default TTL').fill('1800000');
+  await submit('Save');
+  await bucket.getByText('30 min').waitFor();
+
+  await press('Delete sessions');
+  expect(await page.getByRole('button', { name: 'Delete the bucket' }).isDisabled()).toBe(true);
+  await page.getByLabel('To confirm').fill('sessions');
+  expect(await tab.violations()).toEqual([]);
+  await submit('Delete the bucket');
+  await bucket.waitFor({ state: 'detached' });
+  await expect(n1.topology.getPlacement({ bucket: 'sessions' })).rejects.toThrow('NOT_FOUND');
+});
+
+test('runs a repair', async () => {
+  await visit('Cluster');
+  await press('Start a repair');
+  expect(await tab.violations()).toEqual([]);
+  await submit('Start');
+  const repair = card('Repairs').getByRole('listitem').filter({ hasText: 'Repair of all buckets on n1' });
+  // On a busy machine, the repair may skip a peer that looks suspect.
+  await repair.getByText(/^(Done|Incomplete)$/).waitFor();
+  expect(await repair.textContent()).toMatch(/\d+ partitions? compared/);
+});
+
+test('previews and applies a plan that adds a waiting node', async () => {
+  const [client, peer, http] = (await freePorts(3)) as [number, number, number];
+  const data = join(cluster.directory, 'n4');
+  const member = `n4@127.0.0.1:${client}:${peer}:${http}`;
+  const flags = ['--join', `127.0.0.1:${n1.ports.peer}`, '--member', member, '--data', data];
+  const command = [process.execPath, program, 'server', '--exit-with-parent', ...flags];
+  joiner = new RealNode('n4', { client, peer, http }, data, command);
+  joiner.start();
+
+  await visit('Cluster');
+  await press('Add n4');
+  await page.getByLabel('Weight of n4').fill('2');
+  expect(await tab.violations()).toEqual([]);
+  await press('Preview');
+  const preview = page.getByRole('dialog', { name: 'Review the plan' });
+  await preview.waitFor();
+  const [before, after, received] = await row(preview, 'n4').getByRole('cell').allTextContents();
+  expect([before, received]).toEqual(['0', after]);
+  expect(await preview.textContent()).toContain(`This plan moves ${received} of 192 partition replicas`);
+  expect(await tab.violations()).toEqual([]);
+  await submit('Apply the plan');
+
+  await page.getByText('The last change completed').waitFor();
+  await row(card('Membership'), 'n4')
+    .getByText(/^Member/)
+    .waitFor();
+  expect(await tab.violations()).toEqual([]);
+  const { topology } = await n1.topology.getTopology({});
+  expect(topology?.nodes.at(-1)).toMatchObject({ id: 'n4', weight: 2, ownedFraction: Number(after) / 64 });
+  await visit('Overview');
+  await verdict('All 4 nodes are up');
+});
