@@ -2,6 +2,7 @@
 
 import { type ReactElement, useState } from 'react';
 import { Redirect, Route, Router, Switch } from 'wouter';
+import { useSearch } from 'wouter/use-browser-location';
 import { usePermissions, useSession } from '../api/session.ts';
 import { AccessMode } from '../gen/kindred/v1/access_pb.ts';
 import { Page } from '../ui/page.tsx';
@@ -19,12 +20,17 @@ export function App(): ReactElement {
   }
   if (wantsSignIn) return <SignIn onCancel={() => setWantsSignIn(false)} />;
   return (
-    <Router base="/console">
+    <Router base="/console" searchHook={useEscapedSearch}>
       <Layout onSignIn={() => setWantsSignIn(true)}>
         <Routes />
       </Layout>
     </Router>
   );
+}
+
+/** wouter decodes the query before `URLSearchParams` decodes it again, which would turn the key `%41` into `A`. */
+function useEscapedSearch(): string {
+  return useSearch().replaceAll('%', '%25');
 }
 
 function Routes(): ReactElement {

@@ -16,10 +16,13 @@ interface LayoutProps {
 }
 
 export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
-  const { data: session } = useSession();
+  const { data: session, errorUpdatedAt } = useSession();
   const permissions = usePermissions();
   const [location] = useLocation();
-  const visible = pages.filter((page) => session === undefined || page.isAllowed(permissions));
+  // If no node responds, the permissions are unknown, so the menu lists every page.
+  const visible = pages.filter((page) =>
+    session === undefined ? errorUpdatedAt > 0 : page.isAllowed(permissions),
+  );
   return (
     <div className="shell">
       <a className="skip-link" href="#main">
