@@ -1,6 +1,63 @@
 import type { ReactElement } from 'react';
+import { useSearchParams } from 'wouter';
+import { useBuckets } from '../../api/queries.ts';
+import { usePermissions } from '../../api/session.ts';
+import { ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
+import { keyLink, type LinkedKey } from '../../shell/links.ts';
+import { usePermittedBuckets } from '../../ui/bucket-select.tsx';
 import { Page } from '../../ui/page.tsx';
+import { Denied, Loaded } from '../../ui/states.tsx';
+import { HistoryCard } from './history-card.tsx';
+import './key.css';
+import { KeyLookup, NoKeyChosen } from './key-lookup.tsx';
+import { keyOfQuery, permissionKey } from './linked-key.ts';
+import { PlacementCard } from './placement-card.tsx';
+import { ReplicasCard } from './replicas-card.tsx';
+import { SummaryCard } from './summary-card.tsx';
+import { useInspection } from './use-inspection.ts';
 
 export function KeyPage(): ReactElement {
-  return <Page title="Key" />;
+  const [query] = useSearchParams();
+  const { may } = usePermissions();
+  const buckets = useBuckets();
+  const permitted = usePermittedBuckets('inspect');
+  const bucket = query.get('bucket') || (permitted?.[0]?.name ?? 'default');
+  const target = keyOfQuery(bucket, query);
+  const content = (): ReactElement => {
+    if (target === undefined) return <NoKeyChosen bucket={bucket} />;
+    if (!may('inspect', bucket, permissionKey(target)))
+      return <Denied requires="the inspect permission on this key" />;
+    return <InspectedKey key={keyLink('key', target)} target={target} />;
+  };
+  return (
+    <Page title="Key" description="Why do I get this value?">
+      <KeyLookup bucket={bucket} target={target} />
+      {buckets.data === undefined ? <Loaded query={buckets}>{content}</Loaded> : content()}
+    </Page>
+  );
+}
+
+function InspectedKey({ target }: { readonly target: LinkedKey }): ReactElement {
+  const mayRead = usePermissions().may('read', target.bucket, permissionKey(target));
+  const bucket = useBuckets().data?.find(({ name }) => name === target.bucket);
+  const isLinearizable = bucket?.conflictPolicy === ConflictPolicy.LINEARIZABLE;
+  return (
+    <Loaded query={useInspection(target, mayRead)}>
+      {(inspection) => (
+        <>
+          <div className="columns key-summary">
+            <SummaryCard target={target} bucket={bucket} inspection={inspection} mayRead={mayRead} />
+            <PlacementCard target={target} />
+          </div>
+          <HistoryCard inspection={inspection} policy={bucket?.conflictPolicy} />
+          <ReplicasCard
+            target={target}
+            inspection={inspection}
+            mayRead={mayRead}
+            isLinearizable={isLinearizable}
+          />
+        </>
+      )}
+    </Loaded>
+  );
 }

@@ -1,0 +1,72 @@
+import { GitMerge } from 'lucide-react';
+import { type ReactElement, useDeferredValue, useMemo, useState } from 'react';
+import type { Value } from '../../gen/kindred/v1/types_pb.ts';
+import { Button } from '../../ui/button.tsx';
+import { Card } from '../../ui/page.tsx';
+import { Notice } from '../../ui/states.tsx';
+import { draftsOf, mergedValue, mergeProblem, type Sibling } from './merges.ts';
+
+interface EditorProps {
+  readonly siblings: readonly Sibling[];
+  onMerge(value: Value): void;
+}
+
+export function MergeEditor({ siblings, onMerge }: EditorProps): ReactElement {
+  const drafts = useMemo(() => draftsOf(siblings), [siblings]);
+  const [start, setStart] = useState(0);
+  /** The edited texts by draft, so that a look at another draft doesn't lose them. */
+  const [edits, setEdits] = useState<Readonly<Record<number, string>>>({});
+  const text = edits[start] ?? drafts[start]?.text ?? '';
+  const checked = useDeferredValue(text);
+  const problem = useMemo(() => mergeProblem(checked, siblings), [checked, siblings]);
+  if (drafts.length === 0) {
+    return (
+      <Card
+        title="Merge"
+        description="Binary values can't be merged here. Keep one of the siblings instead."
+      />
+    );
+  }
+  return (
+    <Card
+      title="Merge"
+      description="Edit a value that replaces all of these siblings."
+      actions={
+        <label className="row muted">
+          Start from
+          <select
+            className="conflicts-start"
+            value={start}
+            onChange={({ target }) => setStart(Number(target.value))}
+          >
+            {drafts.map(({ label }, index) => (
+              <option key={label} value={index}>
+                {label}
+              </option>
+            ))}
+          </select>
+        </label>
+      }
+    >
+      <textarea
+        className="mono conflicts-editor"
+        aria-label="Merged value"
+        rows={Math.max(4, text.split('\n', 16).length + 1)}
+        spellCheck={false}
+        value={text}
+        onChange={({ target }) => setEdits({ ...edits, [start]: target.value })}
+      />
+      {problem !== undefined && <Notice tone="warning">{problem}</Notice>}
+      <div className="row">
+        <Button
+          variant="primary"
+          icon={GitMerge}
+          disabled={problem !== undefined}
+          onClick={() => mergeProblem(text, siblings) ?? onMerge(mergedValue(text, siblings))}
+        >
+          Review the merge
+        </Button>
+      </div>
+    </Card>
+  );
+}

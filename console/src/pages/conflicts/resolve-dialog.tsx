@@ -1,0 +1,83 @@
+/** Confirms a resolution, and writes it with the context of the siblings that the user saw. */
+
+import { type ReactElement, useState } from 'react';
+import { keyValue } from '../../api/clients.ts';
+import type { Value } from '../../gen/kindred/v1/types_pb.ts';
+import type { LinkedKey } from '../../shell/links.ts';
+import { plural, sizeText } from '../../text/format.ts';
+import { ActionDialog } from '../../ui/dialog.tsx';
+import { keyLabel, keyMessage } from '../key/linked-key.ts';
+import { previewOf, timeText } from '../key/versions.ts';
+import { expiryOf, type Sibling, valuesOf } from './merges.ts';
+
+export interface Resolution {
+  /** Undefined to delete the key. */
+  readonly value: Value | undefined;
+  /** The sibling that the user picked, if any. */
+  readonly kept?: Sibling;
+}
+
+interface ResolveProps {
+  readonly target: LinkedKey;
+  readonly siblings: readonly Sibling[];
+  readonly context: Uint8Array;
+  readonly resolution: Resolution;
+  onWritten(context: Uint8Array): void;
+  onClose(): void;
+}
+
+export function ResolveDialog(props: ResolveProps): ReactElement {
+  const { target, siblings, context, resolution, onWritten, onClose } = props;
+  const { value, kept } = resolution;
+  // Submitting again after a failure reuses the ID, so the write is applied at most once.
+  const [requestId] = useState(() => crypto.getRandomValues(new Uint8Array(16)));
+  const expiry = expiryOf(siblings);
+  const run = async (): Promise<void> => {
+    const causality = { case: 'context', value: context } as const;
+    const request = { key: keyMessage(target), causality, options: { requestId } };
+    const options = { timeoutMs: 30_000 };
+    const written = await (value === undefined
+      ? keyValue.delete(request, options)
+      : keyValue.put({ ...request, value, expiry }, options));
+    onWritten(written.context);
+  };
+  const discarded = siblings.filter((sibling) => sibling !== kept);
+  const action =
+    value === undefined ? 'Delete the key' : kept ? `Keep sibling ${kept.number}` : 'Store the merge';
+  const source = kept ?? valuesOf(siblings).at(-1);
+  const expireTime = valuesOf(siblings).find(({ version }) => version.expireTime === expiry.value)?.version
+    .expireTime;
+  return (
+    <ActionDialog
+      title={`${action}?`}
+      action={action}
+      destructive={value === undefined}
+      run={run}
+      onClose={onClose}
+    >
+      <p>
+        This permanently discards {plural(discarded.length, 'sibling')} of <code>{keyLabel(target)}</code>:
+      </p>
+      <ul className="conflicts-discarded">
+        {discarded.slice(0, 5).map(({ number, version }) => (
+          <li key={number}>
+            <strong>Sibling {number}</strong> <code>{previewOf(version)}</code>
+          </li>
+        ))}
+        {discarded.length > 5 && <li>and {discarded.length - 5} more</li>}
+      </ul>
+      {value !== undefined && (
+        <p>
+          The new value {value.data.length === 0 ? 'is empty' : `has ${sizeText(value.data.length)}`} and
+          keeps the content type and metadata of sibling {source?.number}.{' '}
+          {expireTime === undefined
+            ? 'It never expires.'
+            : `It expires on ${timeText(expireTime)}, the latest expiration time of the siblings.`}
+        </p>
+      )}
+      <p className="muted">
+        A write that arrived after these siblings were shown is not discarded. It remains as a sibling.
+      </p>
+    </ActionDialog>
+  );
+}
