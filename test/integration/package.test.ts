@@ -12,6 +12,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { launchBrowser, openTab } from '../console/browser.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 const run = promisify(execFile);
@@ -60,9 +61,11 @@ test('contains only compiled code, and packing leaves no build output in the che
 
 test('the prepare script compiles an install from git, but not a development checkout', async () => {
   const checkout = join(folder, 'checkout');
-  for (const name of ['src', 'clients/typescript/src', 'tools', 'package.json', 'tsconfig.json']) {
+  const sources = ['src', 'clients/typescript/src', 'console', 'proto', 'tools'];
+  for (const name of [...sources, 'buf.yaml', 'package.json', 'tsconfig.json']) {
     cpSync(join(root, name), join(checkout, name), { recursive: true });
   }
+  rmSync(join(checkout, 'console/dist'), { recursive: true });
   symlinkSync(join(root, 'node_modules'), join(checkout, 'node_modules'));
   const prepare = async (startedIn: string): Promise<readonly string[]> => {
     const env = { ...process.env, npm_lifecycle_event: 'prepare', INIT_CWD: startedIn };
@@ -70,10 +73,11 @@ test('the prepare script compiles an install from git, but not a development che
     return readdirSync(checkout);
   };
   expect(await prepare(join(checkout, 'src'))).not.toContain('dist');
+  expect(readdirSync(join(checkout, 'console/dist'))).toContain('index.html');
   expect(await prepare(folder)).toContain('dist');
 });
 
-test('starts a cluster that stores a value', async () => {
+test('starts a cluster that stores a value and serves the console', async () => {
   const portBase = await freePortBase(2);
   const args = [program, 'dev', '--nodes', '2', '--ephemeral', '--port-base', String(portBase)];
   const cluster = new Conversation(process.execPath, args, { NO_COLOR: '1' });
@@ -84,6 +88,11 @@ test('starts a cluster that stores a value', async () => {
     const { stdout } = await run(process.execPath, [program, 'get', 'greeting', ...endpoint]);
     expect(stdout).toBe('hello');
     expect(await loadedFiles(['get', 'greeting', ...endpoint])).toBeLessThan(30);
+
+    await using browser = await launchBrowser();
+    await using tab = await openTab(browser, `http://127.0.0.1:${portBase + 200}/console/data?key=greeting`);
+    await tab.page.getByText('hello', { exact: true }).first().waitFor();
+    expect(tab.errors).toEqual([]);
   } finally {
     await cluster.end('SIGTERM');
   }
