@@ -40,7 +40,7 @@ export function RepairsCard(): ReactElement {
   return (
     <Card
       title="Repairs"
-      description={`A repair syncs the keys on ${node} with their other replicas.`}
+      description={`Sync the keys on ${node} with their other replicas.`}
       actions={
         scopes.length > 0 ? (
           <Button disabled={repairs.data?.some(isRunning)} onClick={() => setIsStarting(true)}>

@@ -48,7 +48,7 @@ function Nodes({ nodes, health }: NodesProps): ReactElement {
     <>
       <Card
         title="Members"
-        description={`States are as seen by ${health.nodeId}. Select a node for details.`}
+        description={`These are the states that ${health.nodeId} sees. Select a node for details.`}
       >
         <NodeTable nodes={nodes} health={health} selectedId={selectedId} />
       </Card>
@@ -82,7 +82,7 @@ function NodeTable({
             <th>Zone</th>
             <th>Version</th>
             <th title="The share of all keys for which the node is a replica">Ownership</th>
-            <th className="number">Data</th>
+            <th>Data</th>
             <th>Disk</th>
             <th className="number" title="Writes that other nodes hold for this node">
               Hints waiting
@@ -114,7 +114,7 @@ function NodeTable({
                     {percentText(ownedFraction)}
                   </Meter>
                 </td>
-                <td className="number">{report === undefined ? '–' : sizeText(report.dataBytes)}</td>
+                <td>{report === undefined ? '–' : sizeText(report.dataBytes)}</td>
                 <td>{report === undefined ? '–' : <Disk report={report} />}</td>
                 <td className="number">{hintsWaiting === undefined ? '–' : countText(hintsWaiting)}</td>
                 <td className="number">

@@ -23,20 +23,20 @@ const latencyText = (ms: number): string =>
 const charts: readonly ChartSpec[] = [
   {
     title: 'Throughput',
-    height: 118,
+    height: 128,
     format: rateText,
     lines: [
-      { field: 'reads', label: 'Reads', color: 'var(--accent-text)' },
+      { field: 'reads', label: 'Reads', color: 'var(--accent)' },
       { field: 'writes', label: 'Writes', color: 'var(--text-muted)' },
     ],
   },
   {
     title: 'Latency',
-    height: 118,
+    height: 128,
     format: latencyText,
     lines: [
       { field: 'p50', label: 'p50', color: 'var(--text-muted)' },
-      { field: 'p99', label: 'p99', color: 'var(--accent-text)' },
+      { field: 'p99', label: 'p99', color: 'var(--accent)' },
     ],
   },
   {
