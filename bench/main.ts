@@ -222,7 +222,7 @@ measuring(
   ),
 );
 
-measuring('http', 'compare the CPU time of a get over HTTP and over gRPC (2 minutes)').action(
+measuring('http', 'compare the CPU time of a get over HTTP and over gRPC (4 minutes)').action(
   (flags: CommonFlags) =>
     withSession(flags, (session) =>
       runHttp(session, timesOf(flags, { seconds: 5, warmUpMs: 1_000, rounds: 7 })),

@@ -24,9 +24,17 @@ const run = promisify(execFile);
 /** Returns exit code 1 if a get failed or the goal was missed. */
 export async function runHttp(session: Session, options: InterleavedOptions): Promise<number> {
   if (session.versions.h2load === undefined) throw new Error('this benchmark needs h2load on the PATH');
-  const directory = join(session.directory, 'http');
-  const cluster = await session.own('http', () =>
-    startKindred({ directory, engine: session.engine, settings: ['http.api=true'] }),
+  // A single node is the harder case, because no traffic between replicas adds to the cost of both protocols.
+  const times = [await compare(session, 3, options), await compare(session, 1, options)];
+  return times.every((each) => each <= timesMax) ? 0 : 1;
+}
+
+/** Returns the median ratio of the CPU times. */
+async function compare(session: Session, nodes: number, options: InterleavedOptions): Promise<number> {
+  const clusterName = `http-${nodes}`;
+  const directory = join(session.directory, clusterName);
+  const cluster = await session.own(clusterName, () =>
+    startKindred({ directory, nodes, engine: session.engine, settings: ['http.api=true'] }),
   );
   await fill(cluster, { target: 'kindred', keys, valueBytes });
   const urlFiles = await writeUrlFiles(directory);
@@ -38,7 +46,7 @@ export async function runHttp(session: Session, options: InterleavedOptions): Pr
     arrivals: { kind: 'closed', inFlight: 1 },
   };
   const ratios: number[] = [];
-  say('CPU time of all nodes per get, with default options');
+  say(`\nCPU time per get with default options, on ${nodes === 1 ? 'one node' : `${nodes} nodes together`}`);
   // Round 0 lets V8 compile the hot code of both protocols, and isn't counted.
   for (let round = 0; round <= options.rounds; round++) {
     const { cpuMicros: grpcMicros = Number.NaN, failuresByCode } = await load(cluster, grpcLoad, options);
@@ -51,7 +59,8 @@ export async function runHttp(session: Session, options: InterleavedOptions): Pr
   }
   const times = median(ratios);
   say(`an HTTP get costs ${times.toFixed(2)} x a gRPC get (goal: at most ${timesMax} x)`);
-  return times <= timesMax ? 0 : 1;
+  await session.stop(clusterName);
+  return times;
 }
 
 /**

@@ -12,7 +12,9 @@ let buckets: string;
 
 beforeAll(async () => {
   const settings = [{ name: 'default' }, { name: 'strict', conflict_policy: 'linearizable' }];
-  cluster = await startLocalNodes(1, { buckets: settings, http: { api: true } });
+  // A node disconnects a reader that stalls for longer than this.
+  const timeouts = { request_ms_max: 120_000 };
+  cluster = await startLocalNodes(1, { buckets: settings, timeouts, http: { api: true } });
   buckets = `${(cluster.nodes[0] as LocalNode).httpOrigin}/v1/buckets`;
 });
 afterAll(() => cluster.stop());
@@ -121,5 +123,5 @@ test('EventSource resumes after the node restarts', { tags: 'slow' }, async () =
   await client.until((line) => line.includes('"key":"during"') || line.startsWith('gap'), 0);
   await put(`${bucketOf(other)}/keys/after`, '3');
   await client.until((line) => line.includes('"key":"after"'), 0);
-  expect(client.lines.filter((line) => line.startsWith('synced')).length).toBeGreaterThan(0);
+  expect(client.lines.find((line) => line.includes('"key":"after"'))).toMatch(/^change .*"value":"3"/);
 });

@@ -17,7 +17,10 @@ const depthMax = 8;
 
 function integer(min: bigint, max: bigint, description: string) {
   const problem = `must be a whole number from ${min} to ${max}; write it as a string if it is beyond 2^53`;
-  const number = min === 0n ? z.int(problem).min(0, problem) : z.int(problem);
+  const number = z
+    .int(problem)
+    .min(min === 0n ? 0 : Number.MIN_SAFE_INTEGER, problem)
+    .max(Number.MAX_SAFE_INTEGER, problem);
   const text = z.string().regex(min === 0n ? /^[0-9]{1,20}$/ : /^-?[0-9]{1,19}$/, problem);
   return z
     .union([number, text], problem)
@@ -78,7 +81,7 @@ export const changesSchema = z
     },
     'must be an object such as {"count": 1}',
   )
-  .openapi('Changes', { example: { count: 1 } });
+  .openapi('Changes', { minProperties: 1, example: { count: 1 } });
 
 /** Throws an OperationError that names the invalid member. */
 export function changesOf(json: unknown): Change[] {

@@ -5,7 +5,7 @@ import { z } from '@hono/zod-openapi';
 import type { Timestamp } from '../../gen/google/protobuf/timestamp.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv.ts';
 import type { Key, MergedValue, Value, Version } from '../../gen/kindred/v1/types.ts';
-import { bufferOf, tokenText } from './url-bytes.ts';
+import { base64Pattern, bufferOf, tokenText } from './url-bytes.ts';
 
 export const wellFormedText = z
   .string()
@@ -14,7 +14,10 @@ export const wellFormedText = z
 const bytesProblem = 'must be a string or {"base64": "..."}';
 
 export const bytesSchema = z
-  .union([wellFormedText, z.strictObject({ base64: z.base64() })], bytesProblem)
+  .union(
+    [wellFormedText, z.strictObject({ base64: z.string().regex(base64Pattern, 'is not base64') })],
+    bytesProblem,
+  )
   .openapi('Bytes', {
     description: 'A string if the bytes are valid UTF-8, and an object with their base64 encoding otherwise.',
   });
