@@ -13,7 +13,8 @@ const from = 10_000;
 const to = 32_000;
 /** The offset between a node's client, peer and HTTP ports in `kindred dev`. */
 const step = 100;
-const blockPorts = 3 * step;
+/** The fourth range is for the console of `kindred dev`, which must not take a port from another block. */
+const blockPorts = 4 * step;
 
 interface Block {
   readonly first: number;

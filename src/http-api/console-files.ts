@@ -64,6 +64,13 @@ export class ConsoleFiles {
     }
   }
 
+  /** Changes the text of index.html, and discards its precompressed variants. */
+  editIndex(edit: (html: string) => string): void {
+    const index = this.#files.get(indexPath);
+    if (index !== undefined) this.#files.set(indexPath, Buffer.from(edit(index.toString())));
+    for (const { suffix } of encodings) this.#files.delete(indexPath + suffix);
+  }
+
   serve({ method, url = '/', headers }: IncomingMessage, response: ServerResponse): void {
     const [requested = ''] = url.split('?', 1);
     // The console routes all other paths in the browser.

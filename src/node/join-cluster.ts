@@ -43,6 +43,7 @@ export interface JoinClusterOptions {
   readonly log: Logger;
   readonly env?: Env;
   readonly network?: Network;
+  readonly wrapNetwork?: (network: Network) => Network;
   readonly openEngine?: OpenEngine;
   /** Serves `/healthz` and `/readyz` while the node waits. */
   readonly openHttpPort?: OpenHttpPort;
@@ -54,7 +55,7 @@ export interface JoinClusterOptions {
  */
 export async function joinCluster(
   config: Config,
-  { log, env = systemEnv(), network, openEngine, openHttpPort }: JoinClusterOptions,
+  { log, env = systemEnv(), network, wrapNetwork, openEngine, openHttpPort }: JoinClusterOptions,
   givenUp: Promise<unknown>,
 ): Promise<JoinedCluster> {
   const self = ownMember(config);
@@ -71,12 +72,13 @@ export async function joinCluster(
     { env, log, metrics, nodeAt: () => undefined },
   );
   const own = network ?? new GrpcNetwork({ env, sockets: security?.peers });
+  const dependencies = { env, network: wrapNetwork?.(own) ?? own };
   const seeds = config.join.map(({ host, peerPort: port }) => ({ host, port }));
   const asked = { self, seeds, softwareVersion, diskFree: 0 };
   let http: HttpPort | undefined;
   try {
     if (known !== undefined) {
-      const joined = await askSeeds({ env, network: own }, asked);
+      const joined = await askSeeds(dependencies, asked);
       return joined === undefined ? known : heardOf(config, stored, joined);
     }
     // Serve health checks while waiting, so that a supervisor doesn't restart the node.
@@ -89,7 +91,7 @@ export async function joinCluster(
       { host: config.listen.host, port: self.httpPort },
     );
     const joined = await waitToJoin(
-      { env, network: own },
+      dependencies,
       {
         ...asked,
         unfit: stored.hasServed

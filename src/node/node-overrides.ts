@@ -17,6 +17,8 @@ export type OpenHttpPort = typeof startHttp;
 export interface NodeOverrides {
   readonly env?: Env;
   readonly network?: Network;
+  /** Intercepts the peer traffic. `kindred dev` uses it to cut the network. */
+  readonly wrapNetwork?: (network: Network) => Network;
   readonly openEngine?: OpenEngine;
   /** Moves an outdated data directory out of the way. */
   readonly quarantine?: Quarantine;

@@ -34,14 +34,28 @@ test('the printed commands work against a secure cluster, and a new node joins i
     const { KINDRED_ENDPOINT: _, ...env } = process.env;
     return (await run('sh', ['-ec', text], { env })).stdout;
   };
-  const [exported, putAndGet, grpcurl, status] = lines as [string, string, string, string];
+  const [exported, putAndGet, grpcurl, status, curl] = lines as [string, string, string, string, string];
   expect(lines).toHaveLength(5);
   expect(await shell(exported, putAndGet)).toMatch(/hello$/);
   expect(await shell(exported, status)).toMatch(/2 of 2 nodes up(.|\n)*certificate(.|\n)*36[45]d/);
   expect(grpcurl).toMatch(/^grpcurl -cacert '.*ca\.crt' -cert .* -key .* -d /);
   if (await run('grpcurl', ['--version']).catch(() => undefined)) await shell(grpcurl);
+  expect(curl).toMatch(/^curl .* --cacert .* https:/);
   // A client without a certificate is rejected.
   await expect(shell(`npx kindred get greeting -e 127.0.0.1:${portBase}`)).rejects.toThrow(/takes TLS only/);
+
+  // The console presents the client certificate only for a browser that has opened the printed link, which works once.
+  const link = /Open the console: (\S+)/.exec(dev.lines.join('\n'))?.[1] as string;
+  const greeting = new URL('/v1/buckets/default/keys/greeting', link);
+  const state = new URL('/playground/state', link);
+  for (const url of [greeting, state, new URL('/sign-in/guess', link)])
+    expect((await fetch(url)).status).toBe(403);
+  const signedIn = await fetch(link, { redirect: 'manual' });
+  const headers = { cookie: signedIn.headers.get('set-cookie')?.split(';')[0] as string };
+  expect(await (await fetch(greeting, { headers })).text()).toBe('hello');
+  expect(await (await fetch(state, { headers })).json()).toMatchObject({ kind: 'state' });
+  expect((await fetch(link, { redirect: 'manual' })).status).toBe(403);
+  await dev.until((line) => line.includes('To sign in another, open: http'), from);
 
   const joinsFrom = dev.lines.length;
   dev.say('add');

@@ -24,8 +24,8 @@ export function addDevCommand(program: Command, context: DevContext): void {
     .addHelpText(
       'after',
       '\nEach node runs in its own process, and their logs are merged. When all nodes are ready, the command\n' +
-        'prints their addresses and some commands to try. Ctrl-C stops the cluster within seconds, and a\n' +
-        'second Ctrl-C stops it immediately.\n\n' +
+        'prints their addresses, the URL of the web console and some commands to try. Ctrl-C stops the\n' +
+        'cluster within seconds, and a second Ctrl-C stops it immediately.\n\n' +
         'The data directory remembers the number of nodes and the storage engine, and rejects different\n' +
         'values. If you kill an ephemeral cluster with "kill -9", the next ephemeral cluster removes its\n' +
         'temporary directory.',
@@ -33,7 +33,7 @@ export function addDevCommand(program: Command, context: DevContext): void {
     .option('--nodes <count>', 'number of nodes, up to 50', parseCount, 3)
     .option(
       '--port-base <port>',
-      'first client port; peer ports start 100 higher, and HTTP ports 200 higher',
+      'first client port; peer ports start 100 higher, HTTP ports 200 higher, and the console is 300 higher',
       parseCount,
       7400,
     )

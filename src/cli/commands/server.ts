@@ -5,6 +5,7 @@ import { planMemory } from '../../config/memory-budget.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import type { Node as NodeType } from '../../node/node.ts';
+import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import type { Terminal } from '../output/terminal.ts';
@@ -38,7 +39,10 @@ export function addServerCommand(program: Command, context: CommandContext): voi
     )
     .option('--print-config', 'print the effective configuration as JSON and exit')
     .option('--print-agreement', 'print the settings that all nodes must share as canonical JSON and exit')
-    .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp());
+    .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp())
+    .addOption(
+      new Option('--dev-links', 'let the parent, kindred dev, cut the links to other nodes').hideHelp(),
+    );
   command.action(
     async (
       flags: ServerFlags & {
@@ -46,6 +50,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         printConfig?: boolean;
         printAgreement?: boolean;
         exitWithParent?: boolean;
+        devLinks?: boolean;
       },
     ) => {
       const { terminal } = context;
@@ -56,6 +61,8 @@ export function addServerCommand(program: Command, context: CommandContext): voi
       let loaded: ParsedConfig;
       try {
         loaded = loadConfig(flags, terminal);
+        if (flags.devLinks === true && (process.send === undefined || loaded.config.cluster.id !== 'dev'))
+          throw new ConfigError(['--dev-links works only in the nodes that "kindred dev" starts']);
       } catch (error) {
         if (!(error instanceof ConfigError)) throw error;
         terminal.err(`${error.message}\n`);
@@ -73,6 +80,9 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         for (const warning of loaded.warnings) terminal.err(`warning: ${warning}\n`);
         return;
       }
+      // Do this before opening the log, which also listens for IPC messages and would discard the first one.
+      const links: LinkOverrides =
+        flags.devLinks === true ? await (await import('../dev/cuttable-network.ts')).linksFromParent() : {};
       // Storage, gRPC and metrics are slow to load, so load them only once the node is going to start.
       const { openNodeLog } = await import('../server/node-log.ts');
       const nodeLog = openNodeLog(loaded.config);
@@ -82,7 +92,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
         { budgetBytes, source },
         `the memory budget is ${Math.round(budgetBytes / 2 ** 20)} MiB`,
       );
-      context.exit(await runNode(loaded.config, nodeLog, flags.exitWithParent === true));
+      context.exit(await runNode(loaded.config, nodeLog, flags.exitWithParent === true, links));
     },
   );
 }
@@ -111,10 +121,16 @@ async function runHost(ids: string, { nodes: _, ...flags }: HostFlags, terminal:
   return await host.run();
 }
 
+type LinkOverrides = Pick<NodeOverrides, 'wrapNetwork'>;
 type HostFlags = ServerFlags & { readonly nodes?: string };
 
 /** Runs the node until it stops for any reason, and returns the exit code. */
-async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean): Promise<number> {
+async function runNode(
+  config: Config,
+  nodeLog: NodeLog,
+  exitWithParent: boolean,
+  links: LinkOverrides,
+): Promise<number> {
   tuneGarbageCollection();
   const finishLimitingHeap = limitHeap(planMemory(config.memory.budgetBytes));
   const { log } = nodeLog;
@@ -124,10 +140,10 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
   const tracing = await startTracing(config, log);
   let node: NodeType;
   try {
-    const { config: joined, ...overrides } = await memberOf(config, log, ending);
+    const { config: joined, ...overrides } = await memberOf(config, { ...links, log }, ending);
     node = await Node.start(
       joined,
-      { ...overrides, log, tracer: tracing?.tracer, processMetrics: true },
+      { ...overrides, ...links, log, tracer: tracing?.tracer, processMetrics: true },
       ending,
     );
   } catch (error) {
@@ -153,13 +169,13 @@ async function runNode(config: Config, nodeLog: NodeLog, exitWithParent: boolean
 /** Returns the member's configuration. With `--join`, first waits until the node has been added to the cluster. */
 async function memberOf(
   config: Config,
-  log: Logger,
+  options: LinkOverrides & { readonly log: Logger },
   givenUp: Promise<unknown>,
 ): Promise<{ readonly config: Config; readonly joined?: ClusterMap }> {
   if (config.join.length === 0) return { config };
   const { joinCluster } = await import('../../node/join-cluster.ts');
   const { startHttp } = await import('../../observe/http.ts');
-  return await joinCluster(config, { log, openHttpPort: startHttp }, givenUp);
+  return await joinCluster(config, { ...options, openHttpPort: startHttp }, givenUp);
 }
 
 /** The reason for stopping a running node. */

@@ -4,6 +4,7 @@
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -22,13 +23,15 @@ export interface DevEvents {
 }
 
 /** A node is `starting` until its process is ready to serve requests. */
-export type DevState = 'starting' | 'ready' | 'stopped';
+export type DevState = 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
 
 interface Running {
   readonly process: ChildProcess;
   readonly ended: Promise<string>;
   asked: boolean;
   ready: boolean;
+  /** Set while the node is paused. */
+  watchdog?: ChildProcess | undefined;
 }
 
 const READY_POLL_MS = 50;
@@ -77,6 +80,8 @@ export class DevCluster {
   state(id: string): DevState {
     const found = this.running.get(id);
     if (found === undefined) return 'stopped';
+    if (found.asked) return 'stopping';
+    if (found.watchdog !== undefined) return 'paused';
     return found.ready ? 'ready' : 'starting';
   }
 
@@ -88,6 +93,21 @@ export class DevCluster {
   notify(id: string, message: object): void {
     const run = this.running.get(id);
     if (run?.process.connected === true) run.process.send(message, () => {});
+  }
+
+  /** Resolves when the node sends a matching IPC message, when it exits, or after `withinMs`. */
+  async waitForMessage(id: string, matches: (message: unknown) => boolean, withinMs: number): Promise<void> {
+    const child = this.running.get(id)?.process;
+    if (child === undefined) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const onMessage = (message: unknown): void => {
+      if (matches(message)) resolve();
+    };
+    const timer = setTimeout(resolve, withinMs);
+    child.on('message', onMessage).on('close', resolve);
+    await promise;
+    clearTimeout(timer);
+    child.off('message', onMessage).off('close', resolve);
   }
 
   start(id: string): void {
@@ -112,6 +132,7 @@ export class DevCluster {
     const end = (how: string, exitCode?: number): void => {
       if (this.running.get(id) !== run) return;
       this.running.delete(id);
+      run.watchdog?.kill('SIGKILL');
       ended.resolve(how);
       if (!run.asked) this.events.onDeath(id, how, exitCode);
     };
@@ -140,12 +161,41 @@ export class DevCluster {
     }
   }
 
+  /**
+   * Freezes a node with SIGSTOP. A frozen node can't notice that its IPC channel has closed, so a watchdog resumes it if this process
+   * is killed. The watchdog's standard input closes when that happens.
+   */
+  async pause(id: string): Promise<void> {
+    const run = this.running.get(id);
+    if (run === undefined || run.watchdog !== undefined) return;
+    const watchdog = spawn('/bin/sh', ['-c', 'read line; kill -s CONT "$0"', String(run.process.pid)], {
+      detached: true,
+      stdio: ['pipe', 'ignore', 'ignore'],
+    });
+    await once(watchdog, 'spawn');
+    if (this.running.get(id) !== run || run.asked) {
+      watchdog.kill('SIGKILL');
+      return;
+    }
+    run.watchdog = watchdog;
+    run.process.kill('SIGSTOP');
+  }
+
+  resume(id: string): void {
+    const run = this.running.get(id);
+    if (run?.watchdog === undefined) return;
+    run.process.kill('SIGCONT');
+    run.watchdog.kill('SIGKILL');
+    run.watchdog = undefined;
+  }
+
   /** Stops a node gracefully, and kills it if that takes longer than `withinMs`. Returns how it exited. */
   async stop(id: string, withinMs: number): Promise<string> {
     const run = this.running.get(id);
     if (run === undefined) return 'was not running';
     run.asked = true;
     run.process.kill('SIGTERM');
+    this.resume(id);
     const timer = setTimeout(() => run.process.kill('SIGKILL'), withinMs);
     try {
       return await run.ended;

@@ -2,35 +2,32 @@
 
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
 import { inspect } from 'node:util';
 import type { Config } from '../../config/config.ts';
-import { escapeControls } from '../../core/control-characters.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { LogOutput } from '../../observe/log-output.ts';
-import { expandAlias } from '../aliases.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { mainPath } from '../main-path.ts';
 import { type Colors, colorsOf } from '../output/colors.ts';
-import { plainTable } from '../output/table.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import { serverArguments } from '../server/server-settings.ts';
 import { openServingOutput } from '../server/serving-output.ts';
 import { onStopSignal } from '../server/stop-signals.ts';
 import { surviveBrokenConnections } from '../server/uncaught-errors.ts';
 import type { DataFolder } from './data-folder.ts';
+import { STOP_MS } from './dev-actions.ts';
 import { DevCertificates } from './dev-certificates.ts';
 import { DevCluster, type DevNode } from './dev-cluster.ts';
-import { MemberChanges } from './member-changes.ts';
+import { readCommands } from './dev-prompt.ts';
 import { type LineFormatter, lineFormatter } from './merged-log.ts';
+import { NetworkCuts } from './network-cuts.ts';
 import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
+import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
+import { Playground } from './playground/playground.ts';
 import { busyPorts, isDevNode, type NodePorts, numberOf, planPorts, portsOf } from './port-plan.ts';
 import { PromptClient, type RunCommandLine } from './prompt-client.ts';
-import { CLIENT_COMMANDS, promptWords } from './prompt-line.ts';
+import { readyText } from './ready-text.ts';
 import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';
-
-/** How long to wait for a node to stop before killing it. */
-const STOP_MS = 10_000;
 
 /** Runs the cluster in `folder` until it is stopped, and returns the exit code. */
 export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificates'>): Promise<number> {
@@ -84,11 +81,13 @@ class DevSession {
   private readonly colors: Colors;
   private readonly cluster: DevCluster;
   private readonly formatters = new Map<string, LineFormatter>();
-  private readonly memberChanges: MemberChanges;
+  private readonly cuts: NetworkCuts;
+  private readonly playground: Playground;
   private readonly ended: PromiseWithResolvers<number> = Promise.withResolvers();
   private readonly givenUp = new AbortController();
   /** Resolves when the nodes are ready for commands. */
   private readonly ready: PromiseWithResolvers<void> = Promise.withResolvers();
+  private console: ConsoleServer | undefined;
   private stopping = false;
   private announced = false;
 
@@ -111,19 +110,25 @@ class DevSession {
       },
       { nodes: [...plan.start, ...plan.lost].map((id) => this.nodeOf(id, [])), mainPath, host: HOST },
     );
+    this.cuts = new NetworkCuts(this.cluster, flags.portBase);
     this.client = new PromptClient({
       terminal,
       runCommandLine,
       certificates,
-      endpoints: () => this.readyPorts.map(({ client }) => `${HOST}:${client}`),
+      endpoints: () =>
+        this.cuts.servingSides.flat().map((id) => `${HOST}:${portsOf(id, flags.portBase).client}`),
       write: (text) => this.notes.write(text),
       drained: () => this.notes.drained(),
     });
-    this.memberChanges = new MemberChanges({
+    this.playground = new Playground({
       cluster: this.cluster,
+      cuts: this.cuts,
       folder,
       client: this.client,
+      portBase: flags.portBase,
+      logLevel: config.log.level,
       startNode: (id) => this.startNode(id),
+      isStartable: (id) => isDevNode(id) && (plan.external.includes(id) || existsSync(join(folder.path, id))),
       say: (text) => this.say(text),
       giveUp: this.givenUp.signal,
     });
@@ -143,12 +148,14 @@ class DevSession {
       this.cluster.killAllNow();
       if (this.flags.ephemeral === true) this.removeFolder();
     });
-    const commands = this.readCommands();
+    const commands = this.takesCommands ? this.openPrompt() : undefined;
     try {
       await this.startMembers();
       return await this.ended.promise;
     } finally {
       commands?.close();
+      this.console?.close();
+      this.playground.close();
       stopListening();
     }
   }
@@ -185,11 +192,21 @@ class DevSession {
         );
       }
     }
+    await this.openConsole();
     await Promise.all(started.map((id) => this.cluster.waitUntilReady(id, this.givenUp.signal)));
     if (this.stopping) return;
     for (const note of notes) this.say(note);
     if (this.readyPorts.length > 0) this.announce();
     else this.stop(SERVER_EXIT.failed);
+  }
+
+  private async openConsole(): Promise<void> {
+    const { cluster, cuts, playground, certificates, config } = this;
+    if (!config.http.console) return;
+    const parts = { cluster, cuts, playground, certificates, config, portBase: this.flags.portBase };
+    this.console = await startConsoleServer({ ...parts, ready: this.ready.promise }, (text) =>
+      this.say(text),
+    );
   }
 
   private async startNode(id: string): Promise<void> {
@@ -205,12 +222,16 @@ class DevSession {
     const others = this.cluster.ids.filter((other) => other !== id);
     this.cluster.add(this.nodeOf(id, !joins ? [] : others.length > 0 ? others : [id]));
     this.cluster.start(id);
+    this.cuts.tell(id);
   }
 
   private nodeOf(id: string, seeds: readonly string[]): DevNode {
     const ports = portsOf(id, this.flags.portBase);
     const flags = serverFlagsOf(this.flags, ports, this.folder.path, seeds, this.certificates);
-    return { ...ports, arguments: ['server', '--exit-with-parent', ...serverArguments(flags)] };
+    return {
+      ...ports,
+      arguments: ['server', '--exit-with-parent', '--dev-links', ...serverArguments(flags)],
+    };
   }
 
   private get readyPorts(): readonly NodePorts[] {
@@ -221,6 +242,7 @@ class DevSession {
   private line(id: string, line: string): void {
     const text = this.flags.json === true ? line : this.formatterOf(id)(line);
     this.log.write(`${text}\n`);
+    this.playground.monitor.line(id, line);
   }
 
   private formatterOf(id: string): LineFormatter {
@@ -240,6 +262,9 @@ class DevSession {
   private died(id: string, how: string, exitCode: number | undefined): void {
     const { colors } = this;
     this.say(colors.red(`${id} has ended: ${how}; ${this.afterDeath(id, exitCode)}`));
+    // A node that has been removed exits with code 0.
+    if (exitCode !== SERVER_EXIT.ok)
+      this.playground.timeline.add('exit', `${id} exited unexpectedly: ${how}`, { node: id });
     if (this.cluster.ids.every((other) => this.cluster.state(other) === 'stopped')) {
       this.say(colors.red(`all nodes have ended`));
       if (!this.takesCommands || !this.announced) this.stop(unexpectedExitCode(exitCode));
@@ -264,6 +289,7 @@ class DevSession {
     if (this.stopping) return;
     this.stopping = true;
     this.givenUp.abort();
+    this.playground.close();
     this.ready.resolve();
     this.say(this.colors.dim('stopping all nodes... (press Ctrl-C again to kill them)'));
     this.cluster.stopAll(STOP_MS).then(() => this.ended.resolve(code), this.ended.reject);
@@ -276,128 +302,28 @@ class DevSession {
   private announce(): void {
     this.announced = true;
     this.ready.resolve();
-    const { colors, readyPorts: ports } = this;
-    const first = `${HOST}:${ports[0]?.client}`;
-    const { certificates } = this;
-    const elsewhere = certificates !== undefined || ports[0]?.client === 7400 ? '' : ` -e ${first}`;
-    const http = `${HOST}:${ports[0]?.http}`;
-    const curlTarget = certificates === undefined ? http : `${certificates.curlFlags} https://${http}`;
-    const table = plainTable(
-      ['node', 'clients (gRPC)', 'peers', 'HTTP', 'data'],
-      ports.map(({ id, client, peer, http }) => [
-        id,
-        `${HOST}:${client}`,
-        `${HOST}:${peer}`,
-        `${certificates === undefined ? 'http' : 'https'}://${HOST}:${http}/metrics`,
-        this.flags.engine === 'memory' ? 'in memory' : join(this.folder.path, id),
-      ]),
-    );
-    // "greeting" and "hello" in base64, which is how grpcurl's JSON represents bytes.
-    const request = '{"key":{"key":"Z3JlZXRpbmc="},"value":{"data":"aGVsbG8="}}';
-    this.say(
-      [
-        '',
-        colors.bold(
-          `Kindred is ready: ${ports.length} ${ports.length === 1 ? 'node' : 'nodes'}${certificates === undefined ? '' : ', with TLS'}.`,
-        ),
-        table.trimEnd(),
-        '',
-        'Try these in another terminal:',
-        ...(certificates === undefined
-          ? []
-          : [`  ${certificates.exportLine(ports.map(({ client }) => `${HOST}:${client}`))}`]),
-        `  npx kindred put greeting hello${elsewhere} && npx kindred get greeting${elsewhere}`,
-        `  grpcurl ${certificates?.grpcurlFlags ?? '-plaintext'} -d '${request}' ${first} kindred.v1.KeyValueService/Put`,
-        `  npx kindred status${elsewhere}`,
-        ...(this.config.http.api
-          ? [`  curl -X PUT -d hello ${curlTarget}/v1/buckets/default/keys/greeting`]
-          : []),
-        ...(this.takesCommands ? ['', `Here: ${COMMAND_HELP}`, `      ${CLIENT_HELP}`] : []),
-        '',
-      ].join('\n'),
-    );
+    const cluster = {
+      ports: this.readyPorts,
+      folder: this.flags.engine === 'memory' ? undefined : this.folder.path,
+      certificates: this.certificates,
+      hasHttpApi: this.config.http.api,
+      consoleUrl: this.console?.url,
+      takesCommands: this.takesCommands,
+    };
+    this.say(readyText(cluster, this.colors));
   }
 
-  private readCommands(): { close(): void } | undefined {
-    if (!this.takesCommands) return undefined;
-    const lines = createInterface({ input: this.terminal.stdin });
-    // Stop reading if the terminal goes away.
-    this.terminal.stdin.on('error', () => lines.close());
-    // Run commands one at a time, so that a script can write a key, kill a node and then read the key.
-    let previous = Promise.resolve();
-    lines.on('line', (line) => {
-      previous = previous.then(() => this.command(line)).catch((error: Error) => this.failed(error));
+  private openPrompt(): { close(): void } {
+    return readCommands({
+      stdin: this.terminal.stdin,
+      cluster: this.cluster,
+      cuts: this.cuts,
+      actions: this.playground.actions,
+      client: this.client,
+      ready: this.ready.promise,
+      giveUp: this.givenUp.signal,
+      say: (text) => this.say(text),
+      quit: () => this.stop(SERVER_EXIT.ok),
     });
-    return lines;
-  }
-
-  private failed(error: Error): void {
-    if (!this.stopping) this.say(escapeControls(this.client.errorText(error)));
-  }
-
-  /** Runs a long operation without blocking the prompt, so that the user can kill nodes while it is in progress. */
-  private inBackground(operation: Promise<unknown>): void {
-    operation.catch((error: Error) => this.failed(error));
-  }
-
-  private async command(line: string): Promise<void> {
-    const words = expandAlias(promptWords(line));
-    const [verb, id] = words;
-    switch (verb) {
-      case '':
-      case undefined:
-        return;
-      case 'quit':
-      case 'exit':
-      case 'q':
-        this.stop(SERVER_EXIT.ok);
-        return;
-      case 'status':
-        this.say(
-          plainTable(
-            ['node', 'state', 'pid'],
-            this.cluster.ids.map((one) => [
-              one,
-              this.cluster.state(one),
-              String(this.cluster.processId(one) ?? '-'),
-            ]),
-          ).trimEnd(),
-        );
-        return;
-      default:
-    }
-    await this.ready.promise;
-    if (this.stopping) return;
-    if (CLIENT_COMMANDS.includes(verb)) return await this.client.run(words);
-    if (verb === 'add' && id !== undefined)
-      return this.say('add starts a new node and takes no arguments. To store a value, type: put KEY VALUE');
-    if (verb === 'add') return this.inBackground(this.memberChanges.add());
-    const nodes = this.cluster.ids.join(', ');
-    if (!['kill', 'stop', 'start', 'remove', 'replace'].includes(verb) || id === undefined) {
-      this.say(`commands: ${COMMAND_HELP}; nodes: ${nodes}`);
-      this.say(
-        `client commands: ${CLIENT_COMMANDS.join(', ')}. To see a command's options, add --help, as in: put --help`,
-      );
-      return;
-    }
-    const isStartable =
-      isDevNode(id) && (this.plan.external.includes(id) || existsSync(join(this.folder.path, id)));
-    if (!this.cluster.ids.includes(id) && !(verb === 'start' && isStartable)) {
-      const advice = verb === 'remove' ? '. To delete a key, type: delete KEY' : '';
-      this.say(`there is no node ${escapeControls(id)}: the nodes are ${nodes}${advice}`);
-      return;
-    }
-    if (verb === 'remove') return this.inBackground(this.memberChanges.remove(id));
-    if (verb === 'replace') return this.inBackground(this.memberChanges.replace(id));
-    if (verb === 'start') {
-      await this.startNode(id);
-      const ready = this.cluster.waitUntilReady(id, this.givenUp.signal);
-      return this.inBackground(ready.then((isReady) => isReady && this.say(`${id} is ready`)));
-    }
-    const how = verb === 'kill' ? await this.cluster.kill(id) : await this.cluster.stop(id, STOP_MS);
-    if (!this.stopping) this.say(`${id} has ended: ${how}; to restart it, type: start ${id}`);
   }
 }
-
-const COMMAND_HELP = 'kill n2 (like kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
-const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;

@@ -1,11 +1,17 @@
 /** The prompt's `add`, `remove` and `replace` commands. They automate the `kindred cluster` steps that an operator would run. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ClusterServiceDefinition, MemberState, PlanChangeRequest } from '../../gen/kindred/v1/cluster.ts';
+import {
+  ChangeStep,
+  ClusterServiceDefinition,
+  MemberState,
+  PlanChangeRequest,
+} from '../../gen/kindred/v1/cluster.ts';
 import { endText, planText, progressText } from '../output/cluster-text.ts';
 import { askClusterStatus, watchChange } from '../output/watch-change.ts';
 import type { DataFolder } from './data-folder.ts';
 import type { DevCluster } from './dev-cluster.ts';
+import type { Timeline } from './playground/timeline.ts';
 import type { PromptClient } from './prompt-client.ts';
 
 export interface MemberChangeParts {
@@ -15,6 +21,7 @@ export interface MemberChangeParts {
   /** Registers a node with `cluster` and starts it. */
   readonly startNode: (id: string) => Promise<void>;
   readonly say: (text: string) => void;
+  readonly timeline: Timeline;
   readonly giveUp: AbortSignal;
 }
 
@@ -23,6 +30,12 @@ const pollMs = 200;
 const reportMs = 1_000;
 const silenceMsMax = 30_000;
 const stopMs = 10_000;
+
+const phaseTexts: ReadonlyMap<ChangeStep | undefined, string> = new Map([
+  [ChangeStep.CHANGE_STEP_COPY, 'Copy phase: the new replicas are copying their partitions'],
+  [ChangeStep.CHANGE_STEP_BOTH, 'Joint phase: requests use both the old and the new replicas'],
+  [ChangeStep.CHANGE_STEP_TIDY, 'Cleanup phase: the old replicas are deleting the data that has moved'],
+]);
 
 export class MemberChanges {
   readonly #parts: MemberChangeParts;
@@ -57,7 +70,7 @@ export class MemberChanges {
    * Starts a new node that is ready to join the cluster. Returns `undefined` if the node exits, in which case its log shows why.
    */
   async #startNode(): Promise<string | undefined> {
-    const { cluster, folder, client, say, giveUp } = this.#parts;
+    const { cluster, folder, client, say, timeline, giveUp } = this.#parts;
     // Fetch the current members, because a manually started node may already have the next ID. If the prompt's identity lacks
     // permission, this call fails before a node is started.
     const known = await client.withClient(askClusterStatus);
@@ -74,6 +87,7 @@ export class MemberChanges {
       });
       if (isWaiting) {
         say(`${id} is waiting to be added`);
+        timeline.add('membership', `${id} has started and is waiting to be added`, { node: id });
         return id;
       }
       await sleep(pollMs);
@@ -83,7 +97,7 @@ export class MemberChanges {
 
   /** Plans and applies a change, reports its progress, and stops the nodes that have left. */
   async #change(wanted: Partial<PlanChangeRequest>): Promise<void> {
-    const { cluster, say, giveUp } = this.#parts;
+    const { cluster, say, timeline, giveUp } = this.#parts;
     await this.#parts.client.withClient(async (client) => {
       const request = PlanChangeRequest.fromPartial(wanted);
       const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);
@@ -91,7 +105,11 @@ export class MemberChanges {
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());
       const { mapNumber } = await client.mutate(ClusterServiceDefinition, 'applyChange', { planId: plan.id });
       let reported = { mapNumber: 0, atMs: 0 };
+      let phase: string | undefined;
       const status = await watchChange(client, mapNumber, { lookMs: pollMs, silenceMsMax }, (now) => {
+        const current = phaseTexts.get(now.change?.step);
+        if (current !== undefined && current !== phase) timeline.add('membership', current);
+        phase = current ?? phase;
         const atMs = performance.now();
         if (now.mapNumber === reported.mapNumber && atMs - reported.atMs < reportMs) return;
         reported = { mapNumber: now.mapNumber, atMs };
@@ -104,14 +122,17 @@ export class MemberChanges {
         await cluster.stop(id, stopMs);
         cluster.remove(id);
         say(`${id} was removed from the cluster and stopped`);
+        timeline.add('membership', `${id} has left the cluster`, { node: id });
       }
       const started = members.filter(({ id }) => cluster.state(id) === 'starting');
       await Promise.all(started.map(({ id }) => cluster.waitUntilReady(id, giveUp)));
-      say(
-        members
-          .map(({ id, ownedFraction }) => `${id} holds ${(ownedFraction * 100).toFixed(0)} % of the keys`)
-          .join(', '),
-      );
+      const shares = members.map(({ id, ownedFraction }) => ({
+        id,
+        percent: (ownedFraction * 100).toFixed(0),
+      }));
+      const texts = shares.map(({ id, percent }) => `${id} ${percent}%`);
+      timeline.add('rebalanced', `The membership change has ended. Share of the keys: ${texts.join(', ')}`);
+      say(shares.map(({ id, percent }) => `${id} holds ${percent} % of the keys`).join(', '));
     });
   }
 }

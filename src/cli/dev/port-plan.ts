@@ -22,6 +22,11 @@ export function portsOf(id: string, base: number): NodePorts {
   return { id, client: base + index, peer: base + STEP + index, http: base + 2 * STEP + index };
 }
 
+/** The port that the console prefers. It isn't required, so it isn't part of the plan. */
+export function consolePortOf(base: number): number {
+  return base + 3 * STEP;
+}
+
 /** Returns true for the IDs that `kindred dev` can derive ports from: `n1` to `n50`. */
 export function isDevNode(id: string): boolean {
   return /^n[1-9]\d*$/.test(id) && numberOf(id) <= NODES_MAX;

@@ -65,13 +65,18 @@ export class PromptClient {
 
   /** Calls `use` with a client that connects to the nodes that are ready. */
   async withClient<Result>(use: (client: ClusterClient) => Promise<Result>): Promise<Result> {
-    const { endpoints, tls, token } = await connectionSettings({ endpoint: [] }, this.#environment());
-    const client = new ClusterClient(endpoints, { timeoutMs: callMs, tls, token });
+    const client = await this.connect();
     try {
       return await use(client);
     } finally {
       client.close();
     }
+  }
+
+  /** Returns a client for the nodes that are ready, which the caller must close. */
+  async connect(): Promise<ClusterClient> {
+    const { endpoints, tls, token } = await connectionSettings({ endpoint: [] }, this.#environment());
+    return new ClusterClient(endpoints, { timeoutMs: callMs, tls, token });
   }
 
   errorText(error: Error): string {

@@ -37,7 +37,7 @@ export function openNodeLog(config: Config): NodeLog {
   });
   let lostAbove = 0;
   process.on('message', (message) => {
-    lostAbove = (message as LinesLostMessage).logLinesLost;
+    lostAbove = (message as Partial<LinesLostMessage>).logLinesLost ?? lostAbove;
   });
   return { log, linesLost: () => output.linesLost + lostAbove };
 }

@@ -16,7 +16,7 @@ import { followMissedMap, type LearnFrom } from '../missed-map.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
-interface PeersOptions extends Pick<NodeOverrides, 'network' | 'newestFormat'> {
+interface PeersOptions extends Pick<NodeOverrides, 'network' | 'wrapNetwork' | 'newestFormat'> {
   readonly startedAtMicros: number;
   readonly onNewerMap: LearnFrom;
   readonly onJoining: (stream: FrameStream) => void;
@@ -35,6 +35,7 @@ export function wirePeers(
   const { startedAtMicros: generation, onNewerMap, onJoining } = options;
   const reads = options.newestFormat ?? newestFormat;
   const { frameBytesMax } = config.peers;
+  const network = options.network ?? new GrpcNetwork({ env, sockets: security?.peers }, { frameBytesMax });
   const peers: Peers = new Peers(
     {
       env,
@@ -44,7 +45,7 @@ export function wirePeers(
       identity,
       onNewerMap,
       onJoining,
-      network: options.network ?? new GrpcNetwork({ env, sockets: security?.peers }, { frameBytesMax }),
+      network: options.wrapNetwork?.(network) ?? network,
       ...ownHello(layout, identity, { clusterId: config.cluster.id, generation, reads }),
       ...guardStore({
         log,

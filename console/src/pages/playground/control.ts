@@ -1,0 +1,53 @@
+/** The client of the control API that `kindred dev` serves. */
+
+import { type UseQueryResult, useQuery } from '@tanstack/react-query';
+import type {
+  Action,
+  ActionResult,
+  StateResponse,
+} from '../../../../src/cli/dev/playground/playground-state.ts';
+import { queryClient } from '../../api/query-client.ts';
+import { storedToken } from '../../api/token.ts';
+
+export type {
+  Action,
+  LoadState,
+  PlaygroundNode,
+  PlaygroundState,
+  TimelineEvent,
+} from '../../../../src/cli/dev/playground/playground-state.ts';
+
+/** Starts an action. The page shows the error if the action fails. */
+export type Act = (action: Action) => void;
+
+const queryKey = ['playground'];
+
+export function usePlayground(): UseQueryResult<StateResponse> {
+  return useQuery({
+    queryKey,
+    queryFn: ({ signal }) => call<StateResponse>('state', { signal }),
+    refetchInterval: ({ state }) => (state.status === 'error' ? 2000 : 500),
+  });
+}
+
+export async function perform(action: Action): Promise<ActionResult> {
+  try {
+    return await call<ActionResult>('actions', { method: 'POST', body: JSON.stringify(action) });
+  } finally {
+    await queryClient.invalidateQueries({ queryKey });
+  }
+}
+
+async function call<Result>(path: string, init: RequestInit): Promise<Result> {
+  const token = storedToken();
+  const headers = {
+    'content-type': 'application/json',
+    ...(token !== undefined && { authorization: `Bearer ${token}` }),
+  };
+  const response = await fetch(`/playground/${path}`, { ...init, headers }).catch((cause: unknown) => {
+    throw new Error('The kindred dev process is not responding', { cause });
+  });
+  const body = await response.json();
+  if (!response.ok) throw new Error(body.detail);
+  return body;
+}

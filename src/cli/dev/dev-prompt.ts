@@ -1,0 +1,96 @@
+/** The interactive prompt of `kindred dev`. */
+
+import { createInterface } from 'node:readline';
+import { escapeControls } from '../../core/control-characters.ts';
+import { expandAlias } from '../aliases.ts';
+import { plainTable } from '../output/table.ts';
+import { type Terminal, UsageError } from '../output/terminal.ts';
+import type { DevActions } from './dev-actions.ts';
+import type { DevCluster } from './dev-cluster.ts';
+import type { NetworkCuts } from './network-cuts.ts';
+import { type Action, LOAD_RATE_MAX, NODE_ACTIONS } from './playground/playground-state.ts';
+import type { PromptClient } from './prompt-client.ts';
+import { CLIENT_COMMANDS, promptWords } from './prompt-line.ts';
+
+export const COMMAND_HELP =
+  'kill n2 (like kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
+export const EXPERIMENT_HELP = 'pause n2, resume n2, cut n3, cut n1 n2, heal, load 20, load off, conflict';
+export const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;
+
+export interface PromptParts {
+  readonly stdin: Terminal['stdin'];
+  readonly cluster: DevCluster;
+  readonly cuts: NetworkCuts;
+  readonly actions: DevActions;
+  readonly client: PromptClient;
+  /** Resolves when the nodes are ready for commands. */
+  readonly ready: Promise<void>;
+  readonly giveUp: AbortSignal;
+  readonly say: (text: string) => void;
+  readonly quit: () => void;
+}
+
+export function readCommands(parts: PromptParts): { close(): void } {
+  const { stdin, client, giveUp, say } = parts;
+  const lines = createInterface({ input: stdin });
+  // Stop reading if the terminal goes away.
+  stdin.on('error', () => lines.close());
+  // Run commands one at a time, so that a script can write a key, kill a node and then read the key.
+  let previous = Promise.resolve();
+  lines.on('line', (line) => {
+    previous = previous
+      .then(() => runCommand(expandAlias(promptWords(line)), parts))
+      .catch((error: Error) => {
+        if (!giveUp.aborted) say(escapeControls(client.errorText(error)));
+      });
+  });
+  return lines;
+}
+
+async function runCommand(words: readonly string[], parts: PromptParts): Promise<void> {
+  const { cluster, actions, client, say } = parts;
+  const [verb = '', ...rest] = words;
+  if (verb === '') return;
+  if (['quit', 'exit', 'q'].includes(verb)) return parts.quit();
+  if (verb === 'status') return say(statusText(parts));
+  await parts.ready;
+  if (parts.giveUp.aborted) return;
+  if (CLIENT_COMMANDS.includes(verb)) return await client.run(words);
+  if (verb === 'add' && rest.length > 0)
+    return say('add starts a new node and takes no arguments. To store a value, type: put KEY VALUE');
+  const action = actionOf(verb, rest);
+  if (action !== undefined) {
+    await actions.perform(action);
+    return;
+  }
+  say(`commands: ${COMMAND_HELP}; nodes: ${cluster.ids.join(', ')}`);
+  say(`experiments: ${EXPERIMENT_HELP}`);
+  say(
+    `client commands: ${CLIENT_COMMANDS.join(', ')}. To see a command's options, add --help, as in: put --help`,
+  );
+}
+
+function actionOf(verb: string, rest: readonly string[]): Action | undefined {
+  if (verb === 'add' || verb === 'heal' || verb === 'conflict') return { kind: verb };
+  const [first] = rest;
+  if (first === undefined) return undefined;
+  if (verb === 'cut') return { kind: verb, nodes: rest };
+  if (verb === 'load') return { kind: verb, rate: rateOf(first) };
+  const kind = NODE_ACTIONS.find((one) => one === verb);
+  return kind === undefined ? undefined : { kind, node: first };
+}
+
+function rateOf(text: string): number {
+  if (text === 'off') return 0;
+  if (/^\d+$/.test(text) && Number(text) <= LOAD_RATE_MAX) return Number(text);
+  throw new UsageError(
+    `load takes "off" or up to ${LOAD_RATE_MAX} requests per second. For more, run "kindred bench" in another terminal`,
+  );
+}
+
+function statusText({ cluster, cuts }: PromptParts): string {
+  const rows = cluster.ids.map((id) => [id, cluster.state(id), String(cluster.processId(id) ?? '-')]);
+  const table = plainTable(['node', 'state', 'pid'], rows).trimEnd();
+  const sides = cuts.sides().map((side) => side.join(', '));
+  return sides.length > 1 ? `${table}\nthe network is cut: ${sides.join(' | ')}` : table;
+}

@@ -1,0 +1,36 @@
+/** Long-lived gRPC connections to the nodes, which use the same identity as the prompt. */
+
+import type { ClusterClient, Node } from '../../client/client.ts';
+import { HOST } from '../node-flags.ts';
+import { portsOf } from '../port-plan.ts';
+import type { PromptClient } from '../prompt-client.ts';
+
+export class NodeClients {
+  readonly #prompt: PromptClient;
+  readonly #portBase: number;
+  #client: ClusterClient | undefined;
+
+  constructor(prompt: PromptClient, portBase: number) {
+    this.#prompt = prompt;
+    this.#portBase = portBase;
+  }
+
+  /** Makes a call through one node, without failover. Throws CallFailure. */
+  async at<Response>(
+    id: string,
+    access: 'read' | 'write',
+    ask: (node: Node) => Promise<Response>,
+  ): Promise<Response> {
+    const endpoint = `${HOST}:${portsOf(id, this.#portBase).client}`;
+    if (this.#client === undefined) {
+      const client = await this.#prompt.connect();
+      // A client connects on its first call, so one that loses this race holds no resources.
+      this.#client ??= client;
+    }
+    return await this.#client.at(endpoint, access === 'write', ask);
+  }
+
+  close(): void {
+    this.#client?.close();
+  }
+}

@@ -1,0 +1,78 @@
+/** A `kindred dev` cluster that a test controls through the prompt and the Playground's API. */
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { Action, PlaygroundState } from '../../../src/cli/dev/playground/playground-state.ts';
+import { freePortBase } from '../../../tools/free-ports.ts';
+import { Conversation } from '../docs/conversation.ts';
+import { program } from './program.ts';
+import { quickFlags } from './real-cluster.ts';
+
+export class PlaygroundCluster {
+  readonly prompt: Conversation;
+  readonly portBase: number;
+  /** The console's origin. */
+  url = '';
+  readonly #folder: string = mkdtempSync(join(tmpdir(), 'kindred-playground-'));
+
+  private constructor(portBase: number) {
+    this.portBase = portBase;
+    const args = [
+      'dev',
+      '--commands',
+      '--data',
+      this.#folder,
+      '--port-base',
+      String(portBase),
+      ...quickFlags,
+    ];
+    this.prompt = new Conversation(process.execPath, [program, ...args], { NO_COLOR: '1' });
+  }
+
+  /** Starts three nodes, and leaves room for one more. `prepare` runs before the cluster starts. */
+  static async start(prepare?: (portBase: number) => Promise<unknown>): Promise<PlaygroundCluster> {
+    const portBase = await freePortBase(4);
+    await prepare?.(portBase);
+    const cluster = new PlaygroundCluster(portBase);
+    const lines = await cluster.prompt
+      .until((line) => line.startsWith('Try these'), 0)
+      .catch(async (error: Error) => {
+        await cluster.stop();
+        throw error;
+      });
+    cluster.url = /Open the console: (\S+)/.exec(lines.join('\n'))?.[1] as string;
+    return cluster;
+  }
+
+  /** Types a command, and returns the output up to and including the first line that matches. */
+  async type(command: string, last: RegExp): Promise<string> {
+    const from = this.prompt.lines.length;
+    this.prompt.say(command);
+    const { length } = await this.prompt.until((line) => last.test(line), from);
+    return this.prompt.lines.slice(from, from + length + 1).join('\n');
+  }
+
+  post(body: unknown, headers: Record<string, string> = {}): Promise<Response> {
+    return fetch(`${this.url}/playground/actions`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', ...headers },
+      body: JSON.stringify(body),
+    });
+  }
+
+  async act(action: Action): Promise<{ readonly key?: string }> {
+    const response = await this.post(action);
+    if (!response.ok) throw new Error(`${action.kind} failed: ${await response.text()}`);
+    return (await response.json()) as { readonly key?: string };
+  }
+
+  async state(): Promise<PlaygroundState> {
+    return (await (await fetch(`${this.url}/playground/state`)).json()) as PlaygroundState;
+  }
+
+  async stop(): Promise<void> {
+    await this.prompt.end('SIGTERM');
+    rmSync(this.#folder, { recursive: true, force: true, maxRetries: 20 });
+  }
+}
