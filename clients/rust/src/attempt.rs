@@ -6,12 +6,14 @@ use tonic::Status;
 
 use crate::connection::Connection;
 use crate::proto::{self, operation::Op, operation_result::Result as OpResult};
+use crate::trace::Trace;
 
 /// Sends one request. The response or status is the same whether or not the request is batched.
 pub struct Attempt {
     pub(crate) connection: Connection,
     pub(crate) deadline: Instant,
     pub(crate) may_batch: bool,
+    pub(crate) trace: Trace,
 }
 
 /// Sends a request through the endpoint's batcher, or as a unary call if the batcher declines it.
@@ -25,7 +27,12 @@ macro_rules! send {
         if let Some(call) = call.as_ref().filter(|call| call.is_worth_batching) {
             let operation = Op::$variant($request.clone());
             batched = call
-                .send(&connection.transport, operation, $attempt.deadline)
+                .send(
+                    &connection.transport,
+                    operation,
+                    &$attempt.trace,
+                    $attempt.deadline,
+                )
                 .await?;
         }
         let response = match batched {
@@ -84,7 +91,7 @@ impl Attempt {
     }
 
     fn timed<R>(&self, message: R) -> tonic::Request<R> {
-        let mut request = tonic::Request::new(message);
+        let mut request = self.trace.request(message);
         request.set_timeout(self.deadline.saturating_duration_since(Instant::now()));
         request
     }

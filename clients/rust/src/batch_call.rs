@@ -11,6 +11,7 @@ use crate::connection::{Connection, Stub};
 use crate::error::{Error, Kind, Outcome};
 use crate::proto::{self, batch_write_response, mutation};
 use crate::retry::{self, Attempts};
+use crate::trace::Trace;
 use crate::{Client, GetResult, PutResult, RequestId, defaults, request, results};
 
 /// An item's index and result.
@@ -30,6 +31,7 @@ pub(crate) trait Items: Send + Sync + 'static {
         &self,
         stub: Stub,
         pending: &[Pending],
+        trace: &Trace,
         timeout: Duration,
     ) -> impl Future<Output = Result<Streaming<Self::Response>, Status>> + Send;
 
@@ -62,9 +64,10 @@ impl Items for Gets {
         &self,
         mut stub: Stub,
         pending: &[Pending],
+        trace: &Trace,
         timeout: Duration,
     ) -> Result<Streaming<Self::Response>, Status> {
-        let mut request = tonic::Request::new(proto::BatchGetRequest {
+        let mut request = trace.request(proto::BatchGetRequest {
             keys: pending
                 .iter()
                 .map(|item| self.keys[item.index].clone())
@@ -118,6 +121,7 @@ impl Items for Writes {
         &self,
         mut stub: Stub,
         pending: &[Pending],
+        trace: &Trace,
         timeout: Duration,
     ) -> Result<Streaming<Self::Response>, Status> {
         let mutations = pending.iter().map(|item| {
@@ -127,7 +131,7 @@ impl Items for Writes {
             }
             mutation
         });
-        let mut request = tonic::Request::new(proto::BatchWriteRequest {
+        let mut request = trace.request(proto::BatchWriteRequest {
             mutations: mutations.collect(),
             options: None,
         });
@@ -166,6 +170,7 @@ pub(crate) async fn execute<I: Items>(
     relaxed: Option<I>,
     results: mpsc::UnboundedSender<Result<ItemResult<I::Output>, Error>>,
 ) {
+    let trace = client.inner.trace();
     let mut rejected = Vec::new();
     let mut deliver = |result| {
         // The receiver may have been dropped.
@@ -177,9 +182,16 @@ pub(crate) async fn execute<I: Items>(
         }
         result => deliver(result),
     };
-    send_all(&client, &items, (0..items.len()).collect(), &mut sort).await;
+    send_all(
+        &client,
+        &trace,
+        &items,
+        (0..items.len()).collect(),
+        &mut sort,
+    )
+    .await;
     if let Some(relaxed) = relaxed.filter(|_| !rejected.is_empty()) {
-        send_all(&client, &relaxed, rejected, &mut deliver).await;
+        send_all(&client, &trace, &relaxed, rejected, &mut deliver).await;
     }
 }
 
@@ -189,6 +201,7 @@ type Deliver<'a, T> = &'a mut (dyn FnMut(Result<ItemResult<T>, Error>) + Send);
 /// Sends the items at `indexes` and retries transient failures until every item has a result.
 async fn send_all<I: Items>(
     client: &Client,
+    trace: &Trace,
     items: &I,
     indexes: Vec<usize>,
     deliver: Deliver<'_, I::Output>,
@@ -209,7 +222,7 @@ async fn send_all<I: Items>(
         }
         let ended = match attempts.connection(&inner.endpoints, None).await {
             Ok(connection) => {
-                let round = round(items, &connection, &attempts, &mut pending, deliver);
+                let round = round(items, trace, &connection, &attempts, &mut pending, deliver);
                 match timeout_at(attempts.deadline(), round).await {
                     Ok(ended) => ended,
                     Err(_) => Err(Error::timed_out(I::KIND, connection.address())),
@@ -265,6 +278,7 @@ async fn send_all<I: Items>(
 /// pending, along with their latest errors.
 async fn round<I: Items>(
     items: &I,
+    trace: &Trace,
     connection: &Connection,
     attempts: &Attempts,
     pending: &mut Vec<Pending>,
@@ -273,7 +287,7 @@ async fn round<I: Items>(
     let failure = |status| retry::failure(I::KIND, connection, status);
     let selection: Vec<usize> = pending.iter().map(|item| item.index).collect();
     let mut responses = items
-        .send(connection.stub(), pending, attempts.remaining())
+        .send(connection.stub(), pending, trace, attempts.remaining())
         .await
         .map_err(failure)?;
     while let Some(response) = responses.message().await.map_err(failure)? {

@@ -17,6 +17,7 @@ use crate::batcher_stream::{BatchStream, Queued, Waiter, lock};
 use crate::connection::{Authorization, Transport};
 use crate::proto::{self, condition::Test, operation::Op, operation_result, put_request::Expiry};
 use crate::status;
+use crate::trace::Trace;
 
 /// The number of calls in flight to an endpoint at which batching starts. With fewer, most messages would carry a
 /// single call, which saves the node nothing.
@@ -197,6 +198,7 @@ impl InFlight<'_> {
         &self,
         transport: &Transport,
         operation: Op,
+        trace: &Trace,
         deadline: Instant,
     ) -> Result<Option<operation_result::Result>, Status> {
         let bytes = operation.encoded_len();
@@ -209,7 +211,8 @@ impl InFlight<'_> {
         let (reply, response) = oneshot::channel();
         let call = Queued {
             operation,
-            bytes,
+            trace: trace.clone(),
+            bytes: bytes + trace.bytes(),
             deadline,
             waiter: Waiter {
                 reply,

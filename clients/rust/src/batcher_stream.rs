@@ -16,6 +16,7 @@ use crate::connection::{self, FixedToken, Token, Transport};
 use crate::operation::wire_duration;
 use crate::proto::{Operation, OperationResult, PipelineRequest, WriteOutcome, operation::Op};
 use crate::status;
+use crate::trace::Trace;
 
 /// By default, nginx rejects a stream after 1 MB.
 const STREAM_BYTES_MAX: usize = 512 * 1024;
@@ -33,6 +34,7 @@ const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 /// A call that has not been sent yet.
 pub(crate) struct Queued {
     pub(crate) operation: Op,
+    pub(crate) trace: Trace,
     pub(crate) bytes: usize,
     pub(crate) deadline: Instant,
     pub(crate) waiter: Waiter,
@@ -126,7 +128,7 @@ impl Calls {
                 id: self.last_id,
                 timeout: Some(wire_duration(timeout.max(Duration::from_millis(1)))),
                 op: Some(call.operation),
-                ..Operation::default()
+                ..call.trace.operation()
             });
         }
         operations

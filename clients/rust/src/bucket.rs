@@ -97,7 +97,8 @@ impl<T: 'static> Bucket<T> {
                     .client
                     .batch_get(keys.iter().map(|key| (&self.name, key)))
                     .complete();
-                running.spawn(async move { (index, batch.await) });
+                let trace = self.client.inner.trace();
+                running.spawn(trace.scope(async move { (index, batch.await) }));
             }
             let mut batches = running.join_all().await;
             batches.sort_by_key(|(index, _)| *index);

@@ -12,6 +12,7 @@ use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
 use crate::placement::Router;
 use crate::resolver::Resolver;
+use crate::trace::TraceSource;
 use crate::url::{self, Url};
 use crate::{Client, ReadOptions, WriteOptions, environment, request};
 
@@ -45,6 +46,7 @@ pub struct ClientBuilder {
     token: Option<TokenSource>,
     direct_routing: Option<bool>,
     batching: Option<bool>,
+    trace_source: Option<TraceSource>,
     allow_plaintext_token: bool,
     /// True if a `kindreds://` URL asked for TLS.
     requires_tls: bool,
@@ -106,6 +108,7 @@ impl ClientBuilder {
             token: None,
             direct_routing: None,
             batching: None,
+            trace_source: None,
             allow_plaintext_token: false,
             requires_tls: false,
             #[cfg(feature = "tls")]
@@ -221,6 +224,20 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets a function that returns the caller's W3C trace context, so that the server continues the caller's trace.
+    /// The client sends the map's `traceparent` and `tracestate` entries, which OpenTelemetry's propagator sets. It
+    /// drops a value that is empty, longer than 512 characters or not printable ASCII.
+    ///
+    /// The function runs on the caller's task when an operation starts, and whenever a scan or watch opens a stream.
+    /// Batched and pipelined operations each keep their own context.
+    pub fn trace_context(
+        mut self,
+        source: impl Fn() -> HashMap<String, String> + Send + Sync + 'static,
+    ) -> Self {
+        self.trace_source = Some(Arc::new(source));
+        self
+    }
+
     /// Creates the client and waits until it has connected to one endpoint. Fails if no endpoint is reachable.
     pub async fn connect(self) -> Result<Client, Error> {
         let client = self.connect_lazy()?;
@@ -292,6 +309,7 @@ impl ClientBuilder {
                 endpoints,
                 router,
                 batching: self.batching.unwrap_or(self.attempts > 1),
+                trace_source: self.trace_source,
                 resolvers: self.resolvers,
                 read: self.read,
                 write: self.write,

@@ -20,6 +20,7 @@ use crate::proto;
 use crate::request::{self, Call, Request};
 use crate::resolver::Resolver;
 use crate::retry::{self, Attempts, Budget};
+use crate::trace::TraceSource;
 use crate::{
     BatchGet, BatchWrite, Change, ClientBuilder, Counter, Extremum, Flag, Mutation, Pipeline,
     ReadOptions, Register, RequestId, Session, SharedSet, Update, Value, WriteOptions,
@@ -55,6 +56,7 @@ pub(crate) struct Inner {
     pub(crate) endpoints: Endpoints,
     pub(crate) router: Option<Router>,
     pub(crate) batching: bool,
+    pub(crate) trace_source: Option<TraceSource>,
     pub(crate) resolvers: HashMap<String, Arc<dyn Resolver>>,
     pub(crate) read: ReadOptions,
     pub(crate) write: WriteOptions,
@@ -301,13 +303,14 @@ impl Client {
             options: Some(options.into()),
         };
         let inner = &self.inner;
+        let trace = inner.trace();
         retry::run(
             Kind::Read,
             inner.budget(),
             &inner.endpoints,
             None,
             |connection, remaining, _| {
-                let mut timed = tonic::Request::new(request.clone());
+                let mut timed = trace.request(request.clone());
                 timed.set_timeout(remaining);
                 async move {
                     match connection.stub().get_write_outcome(timed).await {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::mem;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::oneshot;
@@ -12,6 +13,7 @@ use crate::error::{Error, Kind};
 use crate::exact::{self, Row};
 use crate::field::{Field, data_type};
 use crate::proto::change::Change;
+use crate::trace::Trace;
 
 /// A CRDT counter, which never loses concurrent additions. Created by [`Client::counter`](crate::Client::counter).
 ///
@@ -42,6 +44,7 @@ struct Queue {
 
 struct Addition {
     amount: i64,
+    trace: Trace,
     reply: oneshot::Sender<Result<i64, Error>>,
 }
 
@@ -116,10 +119,15 @@ impl Counter {
     /// Dropping the future cancels the addition if it hasn't been sent yet. If the addition has already been sent, an
     /// [exact](Self::exact) counter undoes it as part of the next call.
     pub async fn add(&self, amount: i64) -> Result<i64, Error> {
+        let trace = self.field.trace();
         let (reply, receiver) = oneshot::channel();
         {
             let mut queue = lock(&self.queue);
-            queue.waiting.push_back(Addition { amount, reply });
+            queue.waiting.push_back(Addition {
+                amount,
+                trace,
+                reply,
+            });
             // If `sender` is still set but its task has finished, the task's runtime was shut down. Start a new task.
             if queue.sender.as_ref().is_none_or(JoinHandle::is_finished) {
                 let sender = send_waiting(
@@ -150,15 +158,19 @@ impl Counter {
 /// Sends the queued additions, one call at a time, until the queue is empty.
 async fn send_waiting(field: Field, queue: Arc<Mutex<Queue>>, exact: Option<ExactRow>) {
     while let Some((sum, additions)) = take_waiting(&queue) {
+        // Combined additions belong to the trace of the first one.
+        let trace = additions[0].trace.clone();
         let changed = match &exact {
             Some(row) => {
                 let abandoned = mem::take(&mut lock(&queue).abandoned);
-                exact::add(&field, row, sum, abandoned).await
+                trace
+                    .scope(pin!(exact::add(&field, row, sum, abandoned)))
+                    .await
             }
-            None => field.change(Change::Count(sum)).await,
+            None => trace.scope(pin!(field.change(Change::Count(sum)))).await,
         };
         let result = changed.map(|value| value.count.unwrap_or_default());
-        for Addition { amount, reply } in additions {
+        for Addition { amount, reply, .. } in additions {
             if reply.send(result.clone()).is_err() && is_counted(&result) {
                 lock(&queue).abandon(amount);
             }

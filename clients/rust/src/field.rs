@@ -11,6 +11,7 @@ use crate::defaults::{self, Inherited};
 use crate::error::{Error, Kind};
 use crate::operation::wire_duration;
 use crate::proto::{self, MergedValue, change::Change, version::Body};
+use crate::trace::Trace;
 use crate::{Client, Context, ReadOptions, RequestId, WriteOptions, retry, status};
 
 /// A field of a key, with the options for reading and changing it.
@@ -136,6 +137,10 @@ impl Field {
             send(attempt, std::mem::replace(&mut is_retry, true))
         })
         .await
+    }
+
+    pub(crate) fn trace(&self) -> Trace {
+        self.client.inner.trace()
     }
 
     fn learn(&self, topology_epoch: Option<u64>) {

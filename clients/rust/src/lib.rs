@@ -97,6 +97,7 @@ mod stream_pool;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod trace;
 mod update;
 mod updater;
 mod url;

@@ -20,6 +20,7 @@ use crate::proto::{
 };
 use crate::request::{self, Call, Request};
 use crate::retry;
+use crate::trace::Trace;
 use crate::{Client, Value, results};
 
 /// Limits on the operations in one message. A message is sent when it reaches either limit, or as soon as the previous
@@ -84,6 +85,7 @@ struct OpenStream {
 /// A queued operation. Each queued operation holds an in-flight permit, so the number of permits bounds the queue.
 struct Entry {
     operation: operation::Op,
+    trace: Trace,
     timeout: Duration,
     reply: Waiter,
 }
@@ -161,6 +163,7 @@ impl Pipeline {
 impl Call for Pipeline {
     async fn call<R: Request>(self, mut request: R) -> Result<R::Output, Error> {
         let inner = &*self.inner;
+        let trace = inner.client.inner.trace();
         let Ok(_permit) = inner.permits.acquire().await else {
             let message = "the pipeline is closed";
             return Err(Error::local(R::KIND, Code::FailedPrecondition, message));
@@ -168,7 +171,7 @@ impl Call for Pipeline {
         let id = request.identify();
         let key = request.key().clone();
         let operation = request.into_operation();
-        if operation.encoded_len() > MESSAGE_BYTES_MAX {
+        if operation.encoded_len() + trace.bytes() > MESSAGE_BYTES_MAX {
             let message = "the operation exceeds the maximum message size of 4 MiB";
             return Err(Error::invalid(R::KIND, ErrorReason::TooLarge, message).of(id));
         }
@@ -185,7 +188,7 @@ impl Call for Pipeline {
                 if unknown {
                     request::mark_retry(&mut operation);
                 }
-                let (reply, token) = inner.queue(&connection, operation, remaining);
+                let (reply, token) = inner.queue(&connection, operation, trace.clone(), remaining);
                 async move {
                     let result = match reply.await {
                         Ok(Ok(result)) => result,
@@ -232,11 +235,13 @@ impl Inner {
         &self,
         connection: &Connection,
         operation: operation::Op,
+        trace: Trace,
         timeout: Duration,
     ) -> (oneshot::Receiver<Result<OperationResult, Status>>, Token) {
         let (reply, response) = oneshot::channel();
         let entry = Entry {
             operation,
+            trace,
             timeout,
             reply,
         };
@@ -354,7 +359,7 @@ async fn write(
                 id: next_id,
                 op: Some(entry.operation),
                 timeout: Some(wire_duration(entry.timeout)),
-                ..Operation::default()
+                ..entry.trace.operation()
             };
             let length = operation.encoded_len();
             if bytes + length > GROUP_BYTES_MAX && !group.is_empty() {

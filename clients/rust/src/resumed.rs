@@ -15,6 +15,7 @@ use tonic::{Status, Streaming};
 use crate::connection::{Connection, Transport};
 use crate::error::{Error, Kind};
 use crate::retry::{self, Attempts, Budget};
+use crate::trace::Trace;
 use crate::{Client, Entry, ErrorReason, GetResult, KeyState, defaults, proto, request};
 
 /// A streaming call that can resume after any of its messages.
@@ -24,6 +25,7 @@ pub(crate) trait Resumable: Send + Sync + 'static {
     fn open(
         &self,
         transport: Transport,
+        trace: &Trace,
     ) -> impl Future<Output = Result<Streaming<Self::Message>, Status>> + Send;
 
     /// Moves the resume position past `message`. Returns false if the stream is complete.
@@ -171,7 +173,15 @@ async fn follow<R: Resumable>(
                 let connection = inner.endpoints.least_busy(&failed).unwrap_or(connection);
                 let mut has_moved = false;
                 let opened_at = Instant::now();
-                match forward(&mut request, &connection, &messages, &mut has_moved).await {
+                match forward(
+                    &mut request,
+                    &inner.trace(),
+                    &connection,
+                    &messages,
+                    &mut has_moved,
+                )
+                .await
+                {
                     Ok(()) => return,
                     Err(failure) => {
                         if has_moved || reader.missed(attempts.deadline()) {
@@ -215,6 +225,7 @@ async fn follow<R: Resumable>(
 
 async fn forward<R: Resumable>(
     request: &mut R,
+    trace: &Trace,
     connection: &Connection,
     messages: &mpsc::Sender<Result<R::Message, Error>>,
     has_moved: &mut bool,
@@ -222,7 +233,7 @@ async fn forward<R: Resumable>(
     let failure = |status| retry::failure(Kind::Read, connection, status);
     let reservation = connection.endpoint.pool.reserve().await.map_err(failure)?;
     let mut stream = request
-        .open(reservation.transport.clone())
+        .open(reservation.transport.clone(), trace)
         .await
         .map_err(failure)?;
     while let Some(message) = stream.message().await.map_err(failure)? {

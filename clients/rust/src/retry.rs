@@ -160,6 +160,7 @@ pub(crate) async fn on_key<T, F>(
 where
     F: Future<Output = Result<T, tonic::Status>> + Send,
 {
+    let trace = client.inner.trace();
     let mut replica = client.replica_for(key, budget).await;
     let mut may_batch = client.inner.batching;
     let endpoints = &client.inner.endpoints;
@@ -176,6 +177,7 @@ where
                 connection: connection.clone(),
                 deadline: budget.deadline,
                 may_batch: std::mem::take(&mut may_batch),
+                trace: trace.clone(),
             };
             let response = send(attempt, unknown);
             async move {

@@ -14,6 +14,7 @@ use crate::defaults::{HasOptions as _, Inherited};
 use crate::proto::scan_request::Content;
 use crate::proto::{ScanRequest, ScanResponse};
 use crate::resumed::{Items, Resumable};
+use crate::trace::Trace;
 use crate::{Client, Error, GetResult, ReadOptions, proto, request};
 
 /// A key and its state.
@@ -188,9 +189,13 @@ impl fmt::Debug for Scan {
 impl Resumable for Scan {
     type Message = ScanResponse;
 
-    async fn open(&self, transport: Transport) -> Result<Streaming<ScanResponse>, Status> {
+    async fn open(
+        &self,
+        transport: Transport,
+        trace: &Trace,
+    ) -> Result<Streaming<ScanResponse>, Status> {
         Ok(connection::stub(transport)
-            .scan(self.request.clone())
+            .scan(trace.request(self.request.clone()))
             .await?
             .into_inner())
     }

@@ -14,6 +14,7 @@ use crate::proto::watch_request::Target;
 use crate::proto::watch_service_client::WatchServiceClient;
 use crate::proto::{WatchRequest, WatchResponse};
 use crate::resumed::{Items, Resumable};
+use crate::trace::Trace;
 use crate::{Client, Entry, Error, proto, request};
 
 /// An event from a watch.
@@ -160,10 +161,14 @@ fn split(message: &mut WatchResponse) -> Vec<WatchEvent> {
 impl Resumable for WatchRequest {
     type Message = WatchResponse;
 
-    async fn open(&self, transport: Transport) -> Result<Streaming<WatchResponse>, Status> {
+    async fn open(
+        &self,
+        transport: Transport,
+        trace: &Trace,
+    ) -> Result<Streaming<WatchResponse>, Status> {
         let mut stub =
             WatchServiceClient::new(transport).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        Ok(stub.watch(self.clone()).await?.into_inner())
+        Ok(stub.watch(trace.request(self.clone())).await?.into_inner())
     }
 
     fn advance(&mut self, message: &WatchResponse) -> bool {

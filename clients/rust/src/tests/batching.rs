@@ -39,7 +39,7 @@ fn name(operation: &Op) -> &str {
 }
 
 /// Starts a node that hangs on the key "hang", and gives the first operation on the key "odd" the reply `odd`.
-async fn node_with(odd: impl Fn() -> Reply + Send + Sync + 'static) -> Node {
+pub(super) async fn node_with(odd: impl Fn() -> Reply + Send + Sync + 'static) -> Node {
     let is_first = AtomicBool::new(true);
     Node::start(move |operation| match (name(operation), operation) {
         ("hang", _) => Reply::Hang,
@@ -90,7 +90,7 @@ async fn until(condition: impl Fn() -> bool) {
 }
 
 /// Polls an operation once, which queues it without letting any other task run.
-async fn start<F: IntoFuture>(operation: F) -> Pin<Box<F::IntoFuture>> {
+pub(super) async fn start<F: IntoFuture>(operation: F) -> Pin<Box<F::IntoFuture>> {
     let mut future = Box::pin(operation.into_future());
     let polled = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await;
     assert!(polled.is_pending());
@@ -149,7 +149,7 @@ async fn read_until_batched(client: &Client, node: &Node, key: &str) {
 }
 
 /// Returns a busy client that has started batching.
-async fn batching(node: &Node, builder: ClientBuilder) -> (Client, JoinSet<()>) {
+pub(super) async fn batching(node: &Node, builder: ClientBuilder) -> (Client, JoinSet<()>) {
     let (client, held) = busy(node, builder).await;
     read_until_batched(&client, node, "warm").await;
     (client, held)

@@ -13,6 +13,7 @@ mod scan_and_watch;
 mod scripted_streams;
 mod streams;
 mod topology;
+mod trace_context;
 
 use bytes::Bytes;
 

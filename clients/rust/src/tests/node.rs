@@ -10,6 +10,8 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
+use tonic::metadata::MetadataMap;
+use tonic::service::InterceptorLayer;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::proto::key_value_service_server::{KeyValueService, KeyValueServiceServer};
@@ -56,6 +58,8 @@ pub(super) struct Node {
     pub(super) watches: ScriptedStreams<proto::WatchRequest, proto::WatchResponse>,
     pub(super) topology: Topology,
     pub(super) pipelines: Arc<Mutex<Pipelines>>,
+    /// The headers of every call, in order.
+    pub(super) headers: Arc<Mutex<Vec<MetadataMap>>>,
     received: Arc<Mutex<Vec<Op>>>,
     server: AbortHandle,
 }
@@ -80,7 +84,13 @@ impl Node {
             received: Arc::clone(&received),
             scans: scans.clone(),
         };
+        let headers = Arc::<Mutex<Vec<MetadataMap>>>::default();
+        let recorded = Arc::clone(&headers);
         let server = tonic::transport::Server::builder()
+            .layer(InterceptorLayer::new(move |request: Request<()>| {
+                recorded.lock().unwrap().push(request.metadata().clone());
+                Ok(request)
+            }))
             .add_service(KeyValueServiceServer::new(service))
             .add_service(TopologyServiceServer::new(topology.clone()))
             .add_service(WatchServiceServer::new(Watches(watches.clone())))
@@ -91,6 +101,7 @@ impl Node {
             watches,
             topology,
             pipelines,
+            headers,
             received,
             server: tokio::spawn(server).abort_handle(),
         }
