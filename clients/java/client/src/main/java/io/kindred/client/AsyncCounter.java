@@ -88,9 +88,12 @@ public final class AsyncCounter {
       return;
     }
     // Several callers share the request, so it must not be tied to any one caller's gRPC context.
+    // It belongs to the trace of the first one.
     Context.ROOT.run(
         () ->
-            call.apply(sum)
+            field
+                .engine()
+                .inTrace(together.get(0).trace, () -> call.apply(sum))
                 .whenComplete(
                     (value, error) -> {
                       together.forEach(addition -> addition.end(value, error));
@@ -127,6 +130,7 @@ public final class AsyncCounter {
   /** One caller's pending addition. */
   private final class Addition {
     private final long amount;
+    private final Trace trace = field.engine().trace();
     private final CompletableFuture<Long> result = new CompletableFuture<>();
     private boolean sent;
     private boolean cancelled;

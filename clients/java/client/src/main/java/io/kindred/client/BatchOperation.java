@@ -62,6 +62,7 @@ final class BatchOperation<Q, R, T> {
   private boolean anyDone;
   private List<Integer> requested = List.of();
   private Endpoint endpoint;
+  private Trace trace;
   private volatile ClientCall<Q, R> call;
 
   BatchOperation(
@@ -112,6 +113,9 @@ final class BatchOperation<Q, R, T> {
   }
 
   private void send(SentTracer tracer) {
+    if (trace == null) {
+      trace = engine.trace();
+    }
     endpoint = engine.choose(Optional.empty(), endpoint);
     requested = open();
     whole.begin();
@@ -121,7 +125,7 @@ final class BatchOperation<Q, R, T> {
             .withDeadlineAfter(whole.remaining().toNanos(), TimeUnit.NANOSECONDS)
             .withStreamTracerFactory(tracer.factory());
     ClientCall<Q, R> next = endpoint.channel().newCall(kind.method(), options);
-    next.start(new ResponseListener(next, tracer), new Metadata());
+    next.start(new ResponseListener(next, tracer), trace.headers());
     call = next;
     if (result.isDone()) {
       cancelCall();

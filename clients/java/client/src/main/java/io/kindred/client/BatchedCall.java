@@ -59,6 +59,7 @@ final class BatchedCall implements Context.CancellationListener {
 
   private final Engine engine;
   private final Operation operation;
+  private final Trace trace;
   private final Context context;
   private final long deadlineNanos;
   private final Owner owner;
@@ -66,9 +67,16 @@ final class BatchedCall implements Context.CancellationListener {
   private volatile Future<?> expiry;
   private volatile BatchStream stream;
 
-  BatchedCall(Engine engine, Operation operation, Context context, Duration timeout, Owner owner) {
+  BatchedCall(
+      Engine engine,
+      Operation operation,
+      Trace trace,
+      Context context,
+      Duration timeout,
+      Owner owner) {
     this.engine = engine;
     this.operation = operation;
+    this.trace = trace;
     this.context = context;
     this.deadlineNanos = System.nanoTime() + timeout.toNanos();
     this.owner = owner;
@@ -117,7 +125,7 @@ final class BatchedCall implements Context.CancellationListener {
   }
 
   int bytes() {
-    return operation.getSerializedSize() + OVERHEAD_BYTES;
+    return operation.getSerializedSize() + trace.bytes() + OVERHEAD_BYTES;
   }
 
   /** Starts to enforce the deadline and the context's cancellation, after the call is queued. */
@@ -143,7 +151,11 @@ final class BatchedCall implements Context.CancellationListener {
   Operation message(long id) {
     // The server rejects a timeout that rounds to zero.
     Duration timeout = Duration.ofNanos(Math.max(remainingNanos(), 1_000_000));
-    return operation.toBuilder().setId(id).setTimeout(Requests.duration(timeout)).build();
+    return trace
+        .addTo(operation.toBuilder())
+        .setId(id)
+        .setTimeout(Requests.duration(timeout))
+        .build();
   }
 
   void complete(OperationResult result) {

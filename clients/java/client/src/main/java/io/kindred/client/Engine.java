@@ -4,6 +4,7 @@ import io.grpc.Context;
 import io.grpc.Deadline;
 import io.grpc.MethodDescriptor;
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
@@ -28,6 +29,7 @@ final class Engine {
   private final ScheduledExecutorService timer;
   private final DirectRouting routing;
   private final Optional<Batcher.Settings> batching;
+  private final Optional<Supplier<Map<String, String>>> traceSource;
   private final Executor results = new BurstExecutor(this::execute);
   private final AtomicInteger batchable = new AtomicInteger();
   private final DefaultLevels levels = new DefaultLevels();
@@ -40,7 +42,8 @@ final class Engine {
       Optional<ExecutorService> ownedExecutor,
       ScheduledExecutorService timer,
       DirectRouting.Mode routingMode,
-      Optional<Batcher.Settings> batching) {
+      Optional<Batcher.Settings> batching,
+      Optional<Supplier<Map<String, String>>> traceSource) {
     this.pool = pool;
     this.policy = policy;
     this.timeout = timeout;
@@ -48,6 +51,7 @@ final class Engine {
     this.ownedExecutor = ownedExecutor;
     this.timer = timer;
     this.batching = batching;
+    this.traceSource = traceSource;
     this.routing = new DirectRouting(this, routingMode);
     if (routingMode == DirectRouting.Mode.ALL_NODES) {
       // Prefetch the default bucket's table. Other tables are fetched on first use.
@@ -84,6 +88,16 @@ final class Engine {
   /** Returns the executor that completes batched calls. */
   Executor results() {
     return results;
+  }
+
+  /** Returns the trace context for an operation that starts now. */
+  Trace trace() {
+    return traceSource.isPresent() ? Trace.current(traceSource.get()) : Trace.NONE;
+  }
+
+  /** Starts a step in the trace context of the operation that it belongs to. */
+  <T> T inTrace(Trace trace, Supplier<T> step) {
+    return traceSource.isPresent() ? trace.start(step) : step.get();
   }
 
   Attempts newRead() {
@@ -257,6 +271,11 @@ final class Engine {
 
   /** Runs a task on the client's executor. */
   void execute(Runnable task) {
+    execute(executor, task);
+  }
+
+  /** Runs a task on an executor that may have been shut down. */
+  static void execute(Executor executor, Runnable task) {
     try {
       executor.execute(task);
     } catch (RejectedExecutionException closed) {

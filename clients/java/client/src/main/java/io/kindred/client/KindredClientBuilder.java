@@ -41,6 +41,7 @@ public final class KindredClientBuilder {
   private WriteOptions defaultWrite = WriteOptions.DEFAULT;
   private Optional<Boolean> directRouting = Optional.empty();
   private Optional<Boolean> batching = Optional.empty();
+  private Optional<Supplier<Map<String, String>>> traceSource = Optional.empty();
   private Optional<Executor> executor = Optional.empty();
   private Optional<Function<String, ManagedChannelBuilder<?>>> channels = Optional.empty();
   private Optional<Environment> environment = Optional.empty();
@@ -281,6 +282,24 @@ public final class KindredClientBuilder {
   }
 
   /**
+   * Supplies the caller's W3C trace context, so that the server continues the caller's trace. The
+   * client sends the map's {@code traceparent} and {@code tracestate} entries, which
+   * OpenTelemetry's propagator sets. It drops a value that is empty, longer than 512 characters or
+   * not printable ASCII.
+   *
+   * <p>The supplier runs on the caller's thread when an operation starts, and whenever a scan or
+   * watch opens a stream. If it throws, the operation fails before anything is sent. Batched and
+   * pipelined operations each keep their own context.
+   *
+   * @param source returns the headers of the current trace, or an empty map if there is none
+   * @return this builder
+   */
+  public KindredClientBuilder traceContext(Supplier<Map<String, String>> source) {
+    traceSource = Optional.of(source);
+    return this;
+  }
+
+  /**
    * Sets the executor for response callbacks. Default: a pool of daemon threads that the client
    * owns.
    *
@@ -362,7 +381,8 @@ public final class KindredClientBuilder {
             ? Optional.of(
                 new Batcher.Settings(bearer, timeout, batching.isPresent(), batchingClock))
             : Optional.empty();
-    Engine engine = new Engine(pool, policy, timeout, callbacks, owned, timer, routing, batches);
+    Engine engine =
+        new Engine(pool, policy, timeout, callbacks, owned, timer, routing, batches, traceSource);
     return new KindredAsyncClient(engine, defaultRead, defaultWrite, resolvers);
   }
 

@@ -116,6 +116,7 @@ public final class KindredLock {
   /** Retries until the lock is acquired or the wait times out. */
   private final class Acquisition {
     private final Context context = Context.current();
+    private final Trace trace = engine.trace();
     private final CompletableFuture<HeldLock> result = new CompletableFuture<>();
     private final Value value = Value.of(holder.orElseGet(KindredLock::thisProcess));
     private final long beganNanos = System.nanoTime();
@@ -144,7 +145,7 @@ public final class KindredLock {
       // Time out the put after one TTL. If the response took any longer, the lease might already
       // have expired.
       engine
-          .within(ttl, context, () -> write.put(key, value))
+          .within(ttl, context, () -> engine.inTrace(trace, () -> write.put(key, value)))
           .whenComplete(
               (taken, error) -> {
                 if (error != null) {

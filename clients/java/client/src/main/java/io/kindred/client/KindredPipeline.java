@@ -213,6 +213,7 @@ public final class KindredPipeline implements AutoCloseable {
       Operation.Builder message,
       Supplier<Attempts> newAttempts,
       Function<OperationResult, T> decode) {
+    engine.trace().addTo(message);
     acquire(newAttempts);
     Attempts attempts = newAttempts.get();
     PipelinedOperation<T> operation =

@@ -1,7 +1,7 @@
 package io.kindred.client;
 
+import io.grpc.Channel;
 import io.grpc.Context;
-import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
@@ -24,7 +24,7 @@ import java.util.function.Predicate;
 final class ResumedStream<R> {
 
   private final Engine engine;
-  private final Function<ManagedChannel, Iterator<R>> open;
+  private final Function<Channel, Iterator<R>> open;
   private final Predicate<AttemptFailure> corrects;
   private final Context caller = Context.current();
   private volatile Context.CancellableContext call = caller.withCancellation();
@@ -51,9 +51,7 @@ final class ResumedStream<R> {
    * @param corrects returns true if it has changed the request so that the failure can't recur
    */
   ResumedStream(
-      Engine engine,
-      Function<ManagedChannel, Iterator<R>> open,
-      Predicate<AttemptFailure> corrects) {
+      Engine engine, Function<Channel, Iterator<R>> open, Predicate<AttemptFailure> corrects) {
     this.corrects = corrects;
     this.engine = engine;
     this.open = open;
@@ -87,6 +85,7 @@ final class ResumedStream<R> {
 
   private void begin() {
     delivered = false;
+    Trace trace = engine.trace();
     StreamConnections.Lease lease;
     try {
       synchronized (engine.pool()) {
@@ -105,7 +104,7 @@ final class ResumedStream<R> {
     }
     Context previous = next.attach();
     try {
-      messages = open.apply(lease.channel());
+      messages = open.apply(trace.addTo(lease.channel()));
     } finally {
       next.detach(previous);
     }

@@ -39,6 +39,7 @@ final class UnaryOperation<Q, R, T> {
   private final CompletableFuture<T> result = new CompletableFuture<>();
   private Endpoint endpoint;
   private boolean pinned;
+  private Trace trace;
   private volatile ClientCall<Q, R> call;
   private volatile BatchedCall batched;
 
@@ -156,6 +157,9 @@ final class UnaryOperation<Q, R, T> {
     }
 
     void begin() {
+      if (trace == null) {
+        trace = engine.trace();
+      }
       // Retries are never batched, so a problem with streams costs a call at most one attempt.
       boolean batchable =
           endpoint == null && engine.batching().isPresent() && BatchedCall.supports(method);
@@ -183,7 +187,7 @@ final class UnaryOperation<Q, R, T> {
       // Fetch the token here, because it may depend on the caller's thread or context.
       token = busy.settings().token().map(source -> String.valueOf(source.get()));
       BatchedCall shared =
-          new BatchedCall(engine, operation.get(), context, attempts.remaining(), this);
+          new BatchedCall(engine, operation.get(), trace, context, attempts.remaining(), this);
       if (!busy.submit(method, shared, token)) {
         return false;
       }
@@ -206,7 +210,7 @@ final class UnaryOperation<Q, R, T> {
         options = options.withOption(BearerToken.CHOSEN, token);
       }
       ClientCall<Q, R> next = endpoint.channel().newCall(method, options);
-      next.start(this, new Metadata());
+      next.start(this, trace.headers());
       call = next;
       if (result.isDone()) {
         // The caller canceled the operation between attempts, or before the call was stored.

@@ -9,10 +9,10 @@ import java.util.Comparator;
 import java.util.List;
 import java.util.Optional;
 import java.util.Set;
-import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /**
  * Runs a read-resolve-write cycle. If another client writes first, the cycle is retried until the
@@ -49,6 +49,7 @@ final class UpdateOperation {
   /** The in-flight read or write, which is canceled along with the update. */
   private volatile CompletableFuture<?> current = CompletableFuture.completedFuture(null);
 
+  private final Trace trace;
   private final long deadlineNanos;
   private boolean createsWithDefaultTtl;
   private int begun;
@@ -72,6 +73,7 @@ final class UpdateOperation {
       Optional<CausalContext> seen) {
     this.client = client;
     this.engine = engine;
+    this.trace = engine.trace();
     this.deadlineNanos = System.nanoTime() + engine.timeoutNow().toNanos();
     this.key = key;
     this.step = step;
@@ -329,14 +331,14 @@ final class UpdateOperation {
 
   /** Runs one read or write in the caller's context and passes its result to a callback. */
   private <T> void run(
-      Callable<CompletableFuture<T>> operation,
+      Supplier<CompletableFuture<T>> operation,
       Consumer<T> then,
       Consumer<KindredException> otherwise) {
     if (result.isDone()) {
       return;
     }
     try {
-      CompletableFuture<T> future = context.call(operation);
+      CompletableFuture<T> future = context.call(() -> engine.inTrace(trace, operation));
       current = future;
       if (result.isCancelled()) {
         future.cancel(true);

@@ -27,6 +27,7 @@ import io.kindred.v1.PipelineResponse;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
@@ -226,6 +227,27 @@ class BatchingTest {
     return OperationResult.newBuilder()
         .setStatus(
             ItemStatus.newBuilder().setCode(code.value()).setMessage("scripted").setDetail(detail));
+  }
+
+  @Test
+  void batchedAndPipelinedOperationsKeepTheirTraceContexts() throws InterruptedException {
+    ThreadLocal<Map<String, String>> span = ThreadLocal.withInitial(Map::of);
+    busy(builder -> builder.traceContext(span::get));
+    try (KindredPipeline pipeline = client.pipeline()) {
+      for (String name : List.of("ann", "ben")) {
+        span.set(Map.of("traceparent", name, "tracestate", "a=" + name));
+        client.put(Key.of("default", name), Value.of("v"));
+        pipeline.put(Key.of("default", name), Value.of("v"));
+      }
+      for (int i = 0; i < 4; i++) {
+        Received next = received.take();
+        next.succeed();
+        String name = next.operation().getPut().getKey().getKey().toStringUtf8();
+        assertEquals(name, next.operation().getTraceparent());
+        assertEquals("a=" + name, next.operation().getTracestate());
+      }
+    }
+    assertTrue(TraceContextTest.headers(node).stream().allMatch("null null"::equals));
   }
 
   @Test

@@ -25,6 +25,8 @@ class SnippetsTest {
             .matcher(readme)
             .results()
             .map((MatchResult match) -> match.group(1))
+            // The project doesn't depend on OpenTelemetry.
+            .filter(snippet -> !snippet.contains("OpenTelemetry"))
             .toList();
     assertTrue(snippets.size() >= 2, () -> "only " + snippets.size() + " snippets");
     for (String snippet : snippets) {
