@@ -41,7 +41,8 @@ final class Connector {
     this.channels = channels;
     this.token = token;
     this.warningDue = new AtomicBoolean(warns);
-    this.callbacks = callbacks;
+    // A callback can be due after the client closes, and gRPC treats a rejected task as a bug.
+    this.callbacks = task -> Engine.execute(callbacks, task);
   }
 
   /** Shortens the connect timeout, because the 20 s default exceeds the operation timeout. */

@@ -8,6 +8,8 @@ import io.grpc.ClientCall;
 import io.grpc.ConnectivityState;
 import io.grpc.ManagedChannel;
 import io.grpc.MethodDescriptor;
+import io.grpc.inprocess.InProcessChannelBuilder;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executors;
 import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
@@ -44,6 +46,21 @@ class EndpointTest {
   void aConnectedEndpointStaysUsable() {
     channel.state = ConnectivityState.READY;
     assertTrue(isUsableAfter(100_000));
+  }
+
+  /** An endpoint may read its channel's state before the client closes, and watch it afterward. */
+  @Test
+  void aChannelCanBeWatchedAfterTheClientCloses() throws InterruptedException {
+    KindredAsyncClient client =
+        KindredClient.builder()
+            .endpoints("closing")
+            .channels(InProcessChannelBuilder::forName)
+            .buildAsync();
+    ManagedChannel closed = client.engine().pool().at("closing").channel();
+    client.close();
+    CountDownLatch notified = new CountDownLatch(1);
+    closed.notifyWhenStateChanged(ConnectivityState.READY, notified::countDown);
+    assertTrue(notified.await(60, TimeUnit.SECONDS));
   }
 
   /** A channel whose state the test controls. */
