@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
 from typing import Any
 
 import grpc
@@ -155,6 +156,20 @@ async def test_lone_calls_stay_unary(node: BatchingNode, make_client: MakeClient
     for _ in range(20):
         await put(client, "ann")
     assert (len(node.received), node.opened) == (20, [])
+
+
+async def test_batched_calls_keep_their_trace_contexts(node: BatchingNode, busy: Any) -> None:
+    span: ContextVar[dict[str, str] | None] = ContextVar("span", default=None)
+    client = await busy(trace_context=span.get)
+    calls = []
+    for key in ("ann", "ben", "expired"):
+        span.set({"traceparent": key, "tracestate": f"a={key}"})
+        calls.append(put(client, key))
+    await asyncio.gather(*calls)
+    sent = {each.put.key.key.decode(): (each.traceparent, each.tracestate) for each in node.batched}
+    assert sent == {key: (key, f"a={key}") for key in ("ann", "ben", "expired")}
+    # The call that the stream rejected falls back to a unary RPC.
+    assert [each.get("traceparent") for each in node.metadata] == ["expired"]
 
 
 async def test_concurrent_calls_share_a_stream(node: BatchingNode, busy: Any) -> None:

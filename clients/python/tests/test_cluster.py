@@ -15,7 +15,12 @@ from kindred import Client, Consistency, Found, ReadOptions
 
 HERE = Path(__file__).parents[1]
 README = (HERE / "README.md").read_text()
-BLOCKS = re.findall(r"^```python\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
+BLOCKS = [
+    block
+    for block in re.findall(r"^```python\n(.*?)^```", README, re.MULTILINE | re.DOTALL)
+    # The package doesn't depend on OpenTelemetry.
+    if "opentelemetry" not in block
+]
 PRINTED = {
     "quickstart": ["{'name': 'Ann', 'visits': 1}", "None"],
     "cache": ["{'name': 'Ann'}", "[{'name': 'Ann'}, None]"],

@@ -23,6 +23,7 @@ from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._settings import Metadata
 from kindred._steps import Apply, Background, Call, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
+from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
 
 
@@ -92,6 +93,7 @@ class Connections:
     def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self._endpoints = endpoints
         self._transport = transport
+        self.trace_source = transport.trace_source
         self._closed = False
         self._process: int | None = None
         """The ID of the process that opened the channels."""
@@ -156,18 +158,22 @@ class Connections:
 
     async def run(self, steps: Steps[T]) -> T:
         """Runs an operation to completion."""
+        trace = current_trace(self.trace_source) if self.trace_source else ()
         reply: Any = None
         while True:
             try:
                 step = steps.send(reply)
             except StopIteration as done:
                 return cast(T, done.value)
+            if trace and isinstance(step, Call):
+                step.trace = trace
             reply = await self._execute(step)
 
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
+        trace = current_trace(self.trace_source) if self.trace_source else ()
         while batch.pending:
-            items, failure = await self._call_batch(batch)
+            items, failure = await self._call_batch(batch, trace)
             failed, delay = batch.ended(failure)
             with batch.clock_stopped():
                 for item in items + failed:
@@ -175,14 +181,14 @@ class Connections:
             if batch.pending:
                 await asyncio.sleep(delay)
 
-    async def _call_batch(self, batch: Batch[R]) -> tuple[list[BatchItem[R]], Failure | None]:
+    async def _call_batch(self, batch: Batch[R], trace: Trace) -> tuple[list[BatchItem[R]], Failure | None]:
         """Sends the pending items in one RPC. Returns the completed items and the RPC's failure, if any."""
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
         items: list[BatchItem[R]] = []
         request, timeout = batch.request()
         try:
             make = self.methods(batch.endpoint)[batch.method]
-            call = make(request, timeout=timeout, metadata=self.metadata)
+            call = make(request, timeout=timeout, metadata=with_trace(self.metadata, trace))
             try:
                 async for response in call:
                     item = batch.on_response(response)
@@ -203,10 +209,11 @@ class Connections:
         stream._start()
         while not stream._over:
             failure = None
+            trace = current_trace(self.trace_source) if self.trace_source else ()
             request = stream._begin(self._load)
             try:
                 async with self.stream(stream._endpoint) as methods:
-                    call = methods[stream._method](request, metadata=self.metadata)
+                    call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
                     try:
                         async for message in call:
                             for item in stream._items(message):
@@ -232,7 +239,8 @@ class Connections:
                     make = channels.methods(step.endpoint)[step.method]
                     if step.batchable and self._transport.may_batch:
                         return await self._call_or_batch(make, step, channels.batchers[step.endpoint])
-                    return await make(step.request, timeout=step.timeout, metadata=self.metadata)
+                    headers = with_trace(self.metadata, step.trace) if step.trace else self.metadata
+                    return await make(step.request, timeout=step.timeout, metadata=headers)
                 except grpc.RpcError as error:
                     return from_rpc_error(error)
                 except (ClientClosedError, aio.UsageError) as error:
@@ -252,17 +260,18 @@ class Connections:
 
     async def _call_or_batch(self, make: Any, step: Call, batcher: AsyncBatcher) -> Any:
         metadata = self.metadata
+        headers = with_trace(metadata, step.trace) if step.trace else metadata
         self._endpoints.in_flight.append(None)
         try:
             if len(self._endpoints.in_flight) < CALLS_MIN:
-                return await make(step.request, timeout=step.timeout, metadata=metadata)
+                return await make(step.request, timeout=step.timeout, metadata=headers)
             started = time.monotonic()
             reply = await batcher.call(step, metadata)
             if reply is UNSENT:
                 # The call has spent some of its time on a stream, and the token may have changed.
                 return await self._execute(step.unary_after(time.monotonic() - started))
             if reply is None:
-                reply = await make(step.request, timeout=step.timeout, metadata=metadata)
+                reply = await make(step.request, timeout=step.timeout, metadata=headers)
             batcher.saw(reply)
             return reply
         finally:

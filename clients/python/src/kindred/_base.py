@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING, TypedDict
 from kindred import _environment
 from kindred._address import parse_endpoints
 from kindred._channels import Transport
-from kindred._checks import check_given, wrong_type
+from kindred._checks import check_function, check_given, wrong_type
 from kindred._endpoints import Endpoints
 from kindred._operations import Operations
 from kindred._placement import ListedReplicas, Placements
 from kindred._settings import Settings
+from kindred._trace import TraceSource
 from kindred._wire import bucket_name
 from kindred.errors import InvalidRequestError
 from kindred.options import ReadOptions, Tls, WriteOptions
@@ -41,6 +42,7 @@ class ClientOptions(TypedDict, total=False):
     batching: bool | None
     resolvers: Mapping[str, Resolver] | None
     update_attempts: int | None
+    trace_context: TraceSource | None
 
 
 class BaseClient(ABC):
@@ -69,6 +71,9 @@ class BaseClient(ABC):
     :param resolvers: a mapping from bucket names to the functions that merge siblings in `update`.
     :param update_attempts: the maximum number of attempts that `update` makes when it races with other
         writers. If None, `update` retries until `timeout` elapses.
+    :param trace_context: a function that returns the caller's W3C trace context, so that the server continues
+        the caller's trace. It returns a mapping with ``traceparent`` and optionally ``tracestate``, or None.
+        The client drops a value that is empty, longer than 512 characters or not printable ASCII.
     """
 
     def __init__(
@@ -86,10 +91,13 @@ class BaseClient(ABC):
         batching: bool | None = None,
         resolvers: Mapping[str, Resolver] | None = None,
         update_attempts: int | None = None,
+        trace_context: TraceSource | None = None,
     ) -> None:
         check_given(tls=tls, write=write, resolvers=resolvers)
         check_given(direct_routing=direct_routing, allow_plaintext_token=allow_plaintext_token)
         _check_credentials(tls, token)
+        if trace_context is not None:
+            check_function("trace_context", trace_context)
         settings = Settings(
             timeout,
             attempts,
@@ -103,7 +111,7 @@ class BaseClient(ABC):
         if secure and (tls is None or tls.ca is None):
             tls = replace(tls or Tls(), ca=_environment.system_cas())
         known = Endpoints(addresses)
-        transport = Transport(tls, token, allow_plaintext_token, batching)
+        transport = Transport(tls, token, allow_plaintext_token, batching, trace_context)
         for address in addresses:
             transport.warn_if_exposed(address)
         placements = Placements(known.index_of) if direct_routing else None

@@ -43,6 +43,7 @@ STREAM_BYTES_MAX = 512 * 1024
 _MESSAGE_BYTES_MAX = 32 * 1024
 # An upper bound on the bytes of an operation's ID, timeout and framing.
 _OVERHEAD_BYTES = 40
+_FIELD_OVERHEAD_BYTES = 3
 # A node fails the whole stream if it can't decode a revision or a timeout.
 _REVISION_LIMIT = 2**53
 _TIMEOUT_MAX_S = 86_400.0
@@ -56,13 +57,14 @@ _MALFORMED = Failure(grpc.StatusCode.INTERNAL, "the node returned neither a resu
 class BatchedCall:
     """One attempt on a stream."""
 
-    __slots__ = ("deadline", "done", "field", "reply", "request", "sent", "size", "stream", "wake")
+    __slots__ = ("deadline", "done", "field", "reply", "request", "sent", "size", "stream", "trace", "wake")
 
     stream: BatchStream
 
     def __init__(self, step: Call, size: int, deadline: float, wake: Callable[[], object]) -> None:
         self.field = FIELDS[step.method]
         self.request = step.request
+        self.trace = step.trace
         self.size = size
         self.deadline = deadline
         self.wake = wake
@@ -152,6 +154,8 @@ class Batcher(ABC):
         size = request.ByteSize()
         if size > REQUEST_BYTES_MAX:
             return None
+        if step.trace:
+            size += sum(len(value) + _FIELD_OVERHEAD_BYTES for _, value in step.trace)
         call = BatchedCall(step, size + _OVERHEAD_BYTES, now + step.timeout, wake)
         stream = self.stream
         if stream is None or now >= stream.accepts_until or call.deadline > stream.deadline:
@@ -221,7 +225,10 @@ class Batcher(ABC):
             stream.sent[stream.last_id] = call
             call.sent = True
             size += call.size
-            timeout = add(id=stream.last_id, **{call.field: call.request}).timeout
+            fields: dict[str, object] = {call.field: call.request}
+            if call.trace:
+                fields.update(call.trace)
+            timeout = add(id=stream.last_id, **fields).timeout
             timeout.seconds, timeout.nanos = divmod(max(1_000_000, int((call.deadline - now) * 1e9)), 10**9)
         return message if size else None
 

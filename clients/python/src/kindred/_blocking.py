@@ -21,6 +21,7 @@ from kindred._failure import Failure, client_closed, from_rpc_error
 from kindred._settings import Metadata
 from kindred._steps import Background, Call, Sleep, Step, Steps, T
 from kindred._streams import ResumedStream
+from kindred._trace import Trace, current_trace, with_trace
 from kindred.errors import ClientClosedError, ForkError
 
 _CANCELLED = "canceled by the caller"
@@ -81,6 +82,7 @@ class Connections:
     def __init__(self, endpoints: Endpoints, transport: Transport) -> None:
         self._endpoints = endpoints
         self._transport = transport
+        self.trace_source = transport.trace_source
         self._lock = threading.Lock()
         self._closed = False
         self._process: int | None = None
@@ -148,6 +150,7 @@ class Connections:
 
     def run(self, steps: Steps[T], cancellation: Cancellation | None) -> T:
         """Runs an operation to completion."""
+        trace = current_trace(self.trace_source) if self.trace_source else ()
         reply: Any = None
         while True:
             try:
@@ -155,12 +158,15 @@ class Connections:
             except StopIteration as done:
                 result: T = done.value
                 return result
+            if trace and isinstance(step, Call):
+                step.trace = trace
             reply = self._execute(step, cancellation)
 
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
+        trace = current_trace(self.trace_source) if self.trace_source else ()
         while batch.pending:
-            items, failure = self._call_batch(batch, cancellation)
+            items, failure = self._call_batch(batch, trace, cancellation)
             failed, delay = batch.ended(failure)
             with batch.clock_stopped():
                 yield from items
@@ -169,7 +175,7 @@ class Connections:
                 _sleep(delay, cancellation)
 
     def _call_batch(
-        self, batch: Batch[R], cancellation: Cancellation | None
+        self, batch: Batch[R], trace: Trace, cancellation: Cancellation | None
     ) -> tuple[list[BatchItem[R]], Failure | None]:
         """Sends the pending items in one RPC. Returns the completed items and the RPC's failure, if any."""
         # Read every item before yielding any, so that a slow consumer can't make the call time out.
@@ -177,7 +183,7 @@ class Connections:
         request, timeout = batch.request()
         try:
             make = self.methods(batch.endpoint)[batch.method]
-            call = make(request, timeout=timeout, metadata=self.metadata)
+            call = make(request, timeout=timeout, metadata=with_trace(self.metadata, trace))
             try:
                 with cancellation._covers(call) if cancellation else nullcontext():
                     for response in call:
@@ -197,10 +203,11 @@ class Connections:
         stream._start()
         while not stream._over:
             failure = None
+            trace = current_trace(self.trace_source) if self.trace_source else ()
             request = stream._begin(self._streams.load)
             try:
                 with self.stream(stream._endpoint) as methods:
-                    call = methods[stream._method](request, metadata=self.metadata)
+                    call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
                     try:
                         with cancellation._covers(call) if cancellation else nullcontext():
                             for message in call:
@@ -324,6 +331,8 @@ class Connections:
 
 
 def _call(make: Any, step: Call, metadata: Metadata, cancellation: Cancellation | None) -> Any:
+    if step.trace:
+        metadata = with_trace(metadata, step.trace)
     if cancellation is None:
         return make(step.request, timeout=step.timeout, metadata=metadata)
     call = make.future(step.request, timeout=step.timeout, metadata=metadata)

@@ -12,6 +12,7 @@ import grpc
 from kindred import _fork
 from kindred._address import is_loopback
 from kindred._settings import CHANNEL_OPTIONS, Metadata, Token
+from kindred._trace import TraceSource
 from kindred.options import Tls
 from kindred.v1.bucket_pb2_grpc import BucketServiceStub
 from kindred.v1.cluster_pb2_grpc import ClusterServiceStub
@@ -55,11 +56,17 @@ class Transport:
     """The credentials of a client. Nothing here starts gRPC's threads before the first call to `open`."""
 
     def __init__(
-        self, tls: Tls | None, token: Token | None, allow_plaintext_token: bool, batching: bool | None = None
+        self,
+        tls: Tls | None,
+        token: Token | None,
+        allow_plaintext_token: bool,
+        batching: bool | None = None,
+        trace_source: TraceSource | None = None,
     ) -> None:
         self._tls = tls
         self._token = token
         self._batching = batching
+        self.trace_source = trace_source
         self.instrumented = False
         """True if a tracing library has wrapped gRPC's channel constructors to add its interceptors."""
         self._may_warn = bool(token) and tls is None and not allow_plaintext_token

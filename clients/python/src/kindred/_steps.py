@@ -11,6 +11,8 @@ from typing import Any, TypeAlias, TypeVar
 
 from google.protobuf.message import Message
 
+from kindred._trace import Trace
+
 T = TypeVar("T")
 
 
@@ -25,10 +27,11 @@ class Call:
     timeout: float
     batchable: bool = False
     """True if the call may share a stream with concurrent calls."""
+    trace: Trace = ()
 
     def unary_after(self, seconds: float) -> Call:
         """Returns the same attempt as a unary RPC, with the time that is left."""
-        return Call(self.method, self.request, self.endpoint, self.timeout - seconds)
+        return Call(self.method, self.request, self.endpoint, self.timeout - seconds, trace=self.trace)
 
 
 @dataclass(frozen=True, slots=True)

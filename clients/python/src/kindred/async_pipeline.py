@@ -19,6 +19,7 @@ from kindred._failure import Failure, from_rpc_error, no_token
 from kindred._operations import Operations
 from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
 from kindred._settings import Metadata
+from kindred._trace import current_trace
 from kindred.errors import ClientClosedError, InvalidRequestError
 from kindred.options import Blind, ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2
@@ -141,6 +142,9 @@ class AsyncPipeline:
         result_of: Callable[[kv_pb2.OperationResult], Any],
         inherited: bool,
     ) -> asyncio.Future[Any]:
+        if source := self._connections.trace_source:
+            for name, value in current_trace(source):
+                setattr(message, name, value)
         await self._room.acquire()
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
         try:

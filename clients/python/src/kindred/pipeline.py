@@ -21,6 +21,7 @@ from kindred._failure import Failure, from_rpc_error, no_token
 from kindred._operations import Operations
 from kindred._pipeline import IN_FLIGHT, Completion, PipelineCore, Stream
 from kindred._settings import Metadata
+from kindred._trace import current_trace
 from kindred.errors import ClientClosedError, InvalidRequestError
 from kindred.options import Blind, ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2
@@ -136,6 +137,9 @@ class Pipeline:
         inherited: bool,
     ) -> Future[Any]:
         self._connections.check_process()
+        if source := self._connections.trace_source:
+            for name, value in current_trace(source):
+                setattr(message, name, value)
         future: Future[Any] = _ReportingFuture()
         future.set_running_or_notify_cancel()
         core = self._core
