@@ -133,6 +133,7 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 	if err := cmp.Or(ctx.Err(), c.closedError()); err != nil {
 		return notStarted(op, codeOf(err), err)
 	}
+	ctx = c.options.traced(ctx)
 	a := &attempts{op: op, limit: c.options.attempts}
 	for {
 		a.endpoint = c.routeOperation(op, a.endpoint)

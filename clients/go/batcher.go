@@ -67,8 +67,15 @@ type batcher struct {
 
 // submit adds a call to the current stream. It returns nil if the call must be sent alone.
 func (b *batcher) submit(ctx context.Context, op *kindredv1.Operation) *batchedCall {
-	if _, found := metadata.FromOutgoingContext(ctx); found || proto.Size(op) > batchedRequestBytesMax {
+	if proto.Size(op) > batchedRequestBytesMax {
 		return nil
+	}
+	if _, found := metadata.FromOutgoingContext(ctx); found {
+		trace, batchable := ctx.Value(batchableTrace{}).(*traceContext)
+		if !batchable {
+			return nil
+		}
+		trace.addTo(op)
 	}
 	// Encode the request here, because the caller may modify its value as soon as the call is canceled.
 	encoded, err := proto.Marshal(op)

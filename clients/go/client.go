@@ -167,6 +167,7 @@ type options struct {
 	roundRobin     bool
 	batching       *bool // Nil unless WithBatching is set.
 	dial           []grpc.DialOption
+	traceSource    func(context.Context) (traceparent, tracestate string)
 }
 
 // WithTimeout limits the total time of each operation, including retries. If the operation's context has an earlier

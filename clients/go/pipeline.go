@@ -136,6 +136,7 @@ func (p *Pipeline) Touch(ctx context.Context, bucket, key string, opts ...TouchO
 type pipelined struct {
 	attempts
 	request  *kindredv1.Operation
+	trace    *traceContext
 	bytes    int
 	deadline time.Time
 	resolve  func(*kindredv1.OperationResult, error)
@@ -166,7 +167,8 @@ func enqueue[T any](
 		f.resolve(none, err)
 		return f
 	}
-	bytes := proto.Size(request)
+	trace := p.client.options.traceOf(ctx)
+	bytes := proto.Size(trace.addTo(request))
 	if bytes > operationBytesMax {
 		field := "value.data"
 		if len(value.Data) == 0 {
@@ -182,6 +184,7 @@ func enqueue[T any](
 	p.send(&pipelined{
 		attempts: attempts{op: op, limit: p.client.options.attempts},
 		request:  request,
+		trace:    trace,
 		bytes:    bytes,
 		deadline: deadline,
 		rebuild:  build,

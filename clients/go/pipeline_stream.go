@@ -134,12 +134,12 @@ func (s *opStream) take() []*kindredv1.Operation {
 	for _, op := range s.queue[:count] {
 		s.lastID++
 		s.sent[s.lastID] = op
-		group = append(group, &kindredv1.Operation{
+		group = append(group, op.trace.addTo(&kindredv1.Operation{
 			Id: s.lastID,
 			Op: op.request.Op,
 			// The server requires a positive timeout. The next sweep fails any expired operations.
 			Timeout: durationpb.New(max(op.deadline.Sub(now), time.Millisecond)),
-		})
+		}))
 	}
 	s.queue = s.queue[count:]
 	return group

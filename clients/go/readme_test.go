@@ -31,6 +31,9 @@ func TestREADMEShowsCodeThatCompiles(t *testing.T) {
 		t.Errorf("found only %d snippets", len(snippets))
 	}
 	for _, snippet := range snippets {
+		if strings.Contains(string(snippet[1]), "otel.") {
+			continue // The module doesn't depend on OpenTelemetry.
+		}
 		if !strings.Contains(programs.String(), string(snippet[1])) {
 			t.Errorf("no program under examples contains this snippet:\n%s", snippet[1])
 		}

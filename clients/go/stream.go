@@ -35,7 +35,7 @@ func follow[Message any](
 		a.endpoint = c.routeOperation(op, a.endpoint)
 		a.count++
 		delivered := false
-		err := readStream(ctx, a.endpoint, open, func(message *Message) bool {
+		err := readStream(c.options.traced(ctx), a.endpoint, open, func(message *Message) bool {
 			a.count, a.misconfigured, delivered = 1, "", true
 			return take(message)
 		})
