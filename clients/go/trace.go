@@ -9,7 +9,7 @@ import (
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
 
-// traceValueBytesMax is the length up to which the W3C format requires a value to be passed on.
+// traceValueBytesMax is the length up to which the W3C format requires a value to be forwarded.
 const traceValueBytesMax = 512
 
 // WithTraceContext sets a function that returns the W3C trace context of a call's ctx, so that the server continues the

@@ -9,7 +9,7 @@ use tonic::metadata::MetadataValue;
 use crate::client::Inner;
 use crate::proto::Operation;
 
-/// The W3C format doesn't require longer values to be passed on.
+/// The W3C format doesn't require longer values to be forwarded.
 const VALUE_BYTES_MAX: usize = 512;
 
 /// Returns the headers of the caller's trace context.

@@ -14,7 +14,7 @@ TraceSource: TypeAlias = Callable[[], Mapping[str, str] | None]
 Trace: TypeAlias = tuple[tuple[str, str], ...]
 """The headers of a trace context, if any. They have the same names as the fields of an `Operation`."""
 
-# gRPC rejects other characters in a header, and the W3C format doesn't require passing on longer values.
+# gRPC rejects other characters in a header, and the W3C format doesn't require forwarding longer values.
 _VALUE = re.compile(r"[ -~]{1,512}")
 
 
