@@ -117,11 +117,14 @@ export async function startHttp(
   const listener = gate === undefined ? server : gatedListener(server, gate, { open, strangers });
   listener.maxConnections = api?.connectionsMax ?? httpConnectionsMax;
   await listen(listener, options);
+  // node:http enforces its timeouts only after this event, which a server behind the gate would never emit.
+  if (listener !== server) server.emit('listening');
   return {
     port: (listener.address() as AddressInfo).port,
     close: () =>
       new Promise((resolve, reject) => {
         listener.close((error) => (error === undefined ? resolve() : reject(error)));
+        if (listener !== server) server.close();
         server.closeAllConnections();
         // Also close the connections that are still being authenticated.
         for (const socket of open) socket.destroy();
