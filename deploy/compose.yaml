@@ -12,6 +12,9 @@ x-node: &node
     KINDRED_CLUSTER_ID: compose
     # Each service name is also its host name.
     KINDRED_MEMBERS: '[{ id: n1, host: n1 }, { id: n2, host: n2 }, { id: n3, host: n3 }]'
+    # The HTTP API and the console, at http://localhost:7600.
+    KINDRED_HTTP_API: 'true'
+    KINDRED_HTTP_CONSOLE: 'true'
   restart: unless-stopped
   # The node drains for 10 s (timeouts.drain_ms) and closes its store within 5 s.
   stop_grace_period: 20s
@@ -23,17 +26,17 @@ services:
   n1:
     <<: *node
     command: [server, --node, n1]
-    ports: ['127.0.0.1:7400:7400']
+    ports: ['127.0.0.1:7400:7400', '127.0.0.1:7600:7600']
     volumes: ['n1:/var/lib/kindred']
   n2:
     <<: *node
     command: [server, --node, n2]
-    ports: ['127.0.0.1:7401:7400']
+    ports: ['127.0.0.1:7401:7400', '127.0.0.1:7601:7600']
     volumes: ['n2:/var/lib/kindred']
   n3:
     <<: *node
     command: [server, --node, n3]
-    ports: ['127.0.0.1:7402:7400']
+    ports: ['127.0.0.1:7402:7400', '127.0.0.1:7602:7600']
     volumes: ['n3:/var/lib/kindred']
 
 volumes:

@@ -26,6 +26,12 @@ config:
     id: kindred
     replication: 3
     partitions: 4096
+  # To serve the HTTP API and the console on port 7600 of the client service, uncomment these lines. The chart adds the service's DNS
+  # names to allowed_hosts, so list only other names, such as the host of an Ingress.
+  # http:
+  #   api: true
+  #   console: true
+  #   allowed_hosts: []
 
 # To enable TLS on all ports, name a Secret that contains tls.crt, tls.key and ca.crt, such as one from cert-manager
 # (docs/operating/security.md). For a release "shop" in the namespace "stores", the certificate must cover *.shop-peers.stores.svc for

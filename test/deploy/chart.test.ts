@@ -125,6 +125,33 @@ test('all nodes use the certificate from the TLS secret', async (context) => {
   }
 });
 
+test('the client service exposes the HTTP API only if it is enabled, under names that the nodes accept', async (context) => {
+  needProgram('helm', context);
+  const serviceOf = (manifests: readonly Manifest[]): object | undefined =>
+    manifests.find(({ kind }) => kind === 'Service')?.spec;
+  expect(serviceOf(await render())).toMatchObject({ ports: [{ port: 7400 }] });
+  const manifests = await render(
+    'config.http.api=true',
+    'config.http.allowed_hosts={db.example.com}',
+    'tls.secret=shop-tls',
+  );
+  expect(serviceOf(manifests)).toMatchObject({
+    ports: [{ port: 7400 }, { port: 7600, appProtocol: 'https' }],
+  });
+  const [node] = await configurations(manifests);
+  expect(node?.http).toMatchObject({
+    api: true,
+    allowed_hosts: [
+      'shop',
+      'shop.stores',
+      'shop.stores.svc',
+      'shop.stores.svc.cluster.local',
+      '*.shop-peers.stores.svc.cluster.local',
+      'db.example.com',
+    ],
+  });
+});
+
 test('each zone has a StatefulSet that is pinned to it', async (context) => {
   needProgram('helm', context);
   const manifests = await render('nodes=6', 'zones={eu-1a,eu-1b,eu-1c}');

@@ -15,6 +15,7 @@ interface Service {
   readonly image: string;
   readonly command: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
+  readonly ports: readonly string[];
   readonly volumes: readonly string[];
 }
 
@@ -42,6 +43,12 @@ test.each(Object.entries(services))('a node accepts the settings of %s', async (
     Object.keys(services).map((id) => [id, id]),
   );
   expect(config.listen.host).toBe('0.0.0.0');
+  expect(config.http).toMatchObject({ api: true, console: true });
+  // The nodes have no access control, so only this machine may reach them.
+  expect(service.ports.map((port) => port.replace(/:\d+:/, ' '))).toEqual([
+    '127.0.0.1 7400',
+    '127.0.0.1 7600',
+  ]);
   const [volume, mountPoint] = (service.volumes[0] as string).split(':') as [string, string];
   expect(volumes).toHaveProperty(volume);
   expect(config.storage.path.startsWith(`${mountPoint}/`)).toBe(true);

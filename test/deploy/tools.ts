@@ -33,6 +33,7 @@ export interface PrintedConfig {
   readonly listen: { readonly host: string };
   readonly storage: { readonly path: string };
   readonly tls: Readonly<Record<string, unknown>>;
+  readonly http: Readonly<Record<string, unknown>>;
 }
 
 /** Returns the configuration that `kindred server` builds from these arguments and variables, and asserts that it is valid. */

@@ -23,7 +23,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 
 {{/* The configuration shared by all nodes. A member's ID is its pod name. */}}
 {{- define "kindred.config" -}}
-{{ toYaml .Values.config }}
+{{- $config := deepCopy .Values.config }}
+{{- if dig "http" "api" false $config }}
+{{- $service := printf "%s.%s" .Release.Name .Release.Namespace }}
+{{- $pods := include "kindred.host" (list . "*") }}
+{{- $hosts := list .Release.Name $service (printf "%s.svc" $service) (printf "%s.svc.cluster.local" $service) (printf "%s.cluster.local" $pods) }}
+{{- $_ := set $config.http "allowed_hosts" (concat $hosts ($config.http.allowed_hosts | default list)) }}
+{{- end }}
+{{- toYaml $config }}
 members:
 {{- $zones := include "kindred.zones" . | fromJsonArray }}
 {{- range $zone := $zones }}

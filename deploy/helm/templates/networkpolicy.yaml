@@ -14,6 +14,7 @@ spec:
             matchLabels: {{- include "kindred.selector" . | nindent 14 }}
       ports:
         - port: peer
+    # The HTTP API has the same TLS requirements and permissions as the client port.
     - ports:
         - port: grpc
         - port: http

@@ -11,6 +11,12 @@ spec:
       port: 7400
       targetPort: grpc
       appProtocol: {{ ternary "https" "kubernetes.io/h2c" (include "kindred.tlsRequired" . | fromJson).clients }}
+    {{- if dig "http" "api" false .Values.config }}
+    - name: http
+      port: 7600
+      targetPort: http
+      appProtocol: {{ ternary "https" "http" (include "kindred.tlsRequired" . | fromJson).clients }}
+    {{- end }}
 ---
 # Gives each pod a DNS name even before it is ready, because nodes must find each other to become ready.
 apiVersion: v1
