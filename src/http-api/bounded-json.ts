@@ -4,8 +4,8 @@ import { isUtf8 } from 'node:buffer';
 import { grouped } from '../core/coordinator/failure.ts';
 import { Rejection } from './problem.ts';
 
-export const jsonDepthMax = 100;
-export const jsonValuesMax = 200_000;
+const jsonDepthMax = 100;
+const jsonValuesMax = 200_000;
 
 const [quote, backslash, comma, openArray, closeArray, openObject, closeObject] = Buffer.from('"\\,[]{}');
 

@@ -56,6 +56,8 @@ export class Connections {
     ) {
       connection = { socket, shown: { authorization: undefined }, requests: 0 };
       this.#api.set(socket, connection);
+      // Without probes, a client that disappears during a silent stream would keep its slot.
+      socket.setKeepAlive(true, this.#options.stalledMsMax);
     }
     return connection;
   }

@@ -18,14 +18,6 @@ export interface ExchangeContext {
   readonly bodies: BodyReader;
 }
 
-const exchangeMark = Symbol('exchange');
-type Marked = IncomingMessage & { [exchangeMark]?: Exchange };
-
-/** Returns the exchange of a request that was passed through a router. */
-export function exchangeOf(request: IncomingMessage): Exchange {
-  return (request as Marked)[exchangeMark] as Exchange;
-}
-
 export class Exchange implements CallOrigin, CallStream {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
@@ -48,7 +40,6 @@ export class Exchange implements CallOrigin, CallStream {
     this.request = request;
     this.response = response;
     this.#arrivedEpochMs = context.env.clock.wallMicros() / 1000;
-    (request as Marked)[exchangeMark] = this;
   }
 
   get shown(): PresentedCredentials {

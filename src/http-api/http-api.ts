@@ -34,6 +34,8 @@ const urlBytesMax = 16 * 1024;
 const headersMsMax = 5_000;
 /** This exceeds the 60 seconds that most proxies keep an idle connection, so that they don't reuse one that is being closed. */
 const idleMsMax = 65_000;
+/** How long a client may read nothing. While memory is short, admission control disconnects it sooner. */
+const stalledMsMax = 60_000;
 /** The grace period for in-flight responses when the node stops. */
 const goodbyeMs = 1_000;
 const pipelinedRequestsMax = 16;
@@ -52,7 +54,7 @@ export class HttpApi implements HttpApplication {
   #onIdle: (() => void) | undefined;
 
   constructor(dependencies: HttpApiDependencies, config: Config) {
-    const { http, limits, timeouts } = config;
+    const { http, limits } = config;
     this.#config = config;
     this.#env = dependencies.env;
     this.#guard = new BrowserGuard({
@@ -61,7 +63,7 @@ export class HttpApi implements HttpApplication {
     });
     this.#connections = new Connections({
       connectionsMax: http.connectionsMax,
-      stalledMsMax: timeouts.requestMsMax,
+      stalledMsMax,
     });
     this.#console = http.console ? new ConsoleFiles() : undefined;
     const bodies = new BodyReader(dependencies, { ...limits, bodyMsMax: http.bodyMsMax });

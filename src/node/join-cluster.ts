@@ -10,7 +10,8 @@ import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
-import type { HttpPort } from '../observe/http.ts';
+import { Admission } from '../grpc-server/admission.ts';
+import type { HttpPort, Readiness } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import { GrpcNetwork } from '../peer-link/grpc-network.ts';
@@ -25,6 +26,7 @@ import { hasServed, readClusterMap } from '../storage/stores/identity-format.ts'
 import type { OpenHttpPort } from './node-overrides.ts';
 import { securePorts } from './secure-ports.ts';
 import { requireMember } from './stored-map.ts';
+import { wireHttpApi } from './wiring/wire-http-api.ts';
 
 /** How long a founding member waits for a seed that accepts the connection but doesn't respond. */
 const seedsResponseMs = 3_000;
@@ -82,12 +84,16 @@ export async function joinCluster(
       return joined === undefined ? known : heardOf(config, stored, joined);
     }
     // Serve health checks while waiting, so that a supervisor doesn't restart the node.
+    const readiness = (): Readiness => ({
+      kind: 'unready',
+      reason: 'the node is waiting to be added to the cluster',
+    });
+    const admission = new Admission({ env }, config.limits);
+    const api = config.http.api
+      ? await wireHttpApi(config, { env, log, admission, security }, readiness)
+      : undefined;
     http = await openHttpPort?.(
-      {
-        metrics,
-        gate: security?.http,
-        readiness: () => ({ kind: 'unready', reason: 'the node is waiting to be added to the cluster' }),
-      },
+      { metrics, gate: security?.http, readiness, api },
       { host: config.listen.host, port: self.httpPort },
     );
     const joined = await waitToJoin(

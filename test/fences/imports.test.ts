@@ -43,6 +43,8 @@ const plantings: readonly Planting[] = [
   shell('http2-stands-on-env', 'src/http2/p34.ts', 'grpc-server/server.ts'),
   shell('grpc-server-stands-on-env', 'src/grpc-server/p12.ts', 'storage/engine.ts'),
   shell('grpc-server-stands-on-env', 'src/grpc-server/p13.ts', 'coordinator/reader.ts'),
+  shell('http-api-only-translates', 'src/http-api/p40.ts', 'coordinator/reader.ts'),
+  shell('http-api-loads-on-demand', 'src/node/p41.ts', 'http-api/routes.ts'),
   shell('peer-link-stands-on-env', 'src/peer-link/p28.ts', 'replica/replica.ts'),
   shell('only-api-and-node-know-the-grpc-server', 'src/coordinator/p29.ts', 'grpc-server/server.ts'),
   shell('nobody-below-imports-api', 'src/replica/p30.ts', 'api/get.ts'),

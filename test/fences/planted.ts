@@ -51,6 +51,8 @@ import { gate } from '../tls/gate.ts';
 
 export const server: unknown = [config, service, gate];
 `,
+  'src/http-api/routes.ts': `import { server } from '../grpc-server/server.ts';\n\nexport const routes: unknown = server;\n`,
+  'src/node/wire-http.ts': `export const http: Promise<unknown> = import('../http-api/routes.ts');\n`,
   'src/peer-link/link.ts': `import { service } from '../gen/kv.ts';\n\nexport const link: unknown = service;\n`,
   'src/coordinator/reader.ts': `import { tally } from '../core/tally.ts';
 import { owner } from '../layout/owner.ts';

@@ -7,11 +7,12 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
-import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, test } from 'vitest';
+import { afterAll, beforeAll, expect, onTestFailed, onTestFinished, type TestContext, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { Conversation } from '../support/docs/conversation.ts';
+import { call, headOf, keyOf, RawConnection } from '../support/http/http-client.ts';
 
 const page = readFileSync(new URL('../../docs/operating/proxies.md', import.meta.url), 'utf8');
 
@@ -50,13 +51,15 @@ const proxies: readonly Proxy[] = [
 let cluster: LocalNodes;
 
 beforeAll(async () => {
-  cluster = await startLocalNodes(3);
+  cluster = await startLocalNodes(3, { http: { api: true, allowed_hosts: ['db.example.com'] } });
 });
 afterAll(() => cluster.stop());
 
 /** Returns the page's configuration with this test's ports substituted. */
-function blockOf({ name }: Proxy, proxyPort: number): string {
-  const block = new RegExp(`^\`\`\`${name}\\n(.*?)^\`\`\``, 'ms').exec(page)?.[1];
+function blockOf({ name }: Proxy, proxyPort: number, section: string): string {
+  const block = new RegExp(`^\`\`\`${name}\\n(.*?)^\`\`\``, 'ms').exec(
+    page.slice(page.indexOf(section)),
+  )?.[1];
   if (block === undefined) throw new Error(`the page has no ${name} block`);
   expect(new Set(block.match(/[\w.]+(?=:\d)/g))).toEqual(new Set(['127.0.0.1']));
   const ports = new Map([['8400', proxyPort]]);
@@ -69,34 +72,56 @@ function blockOf({ name }: Proxy, proxyPort: number): string {
   });
 }
 
-/** Starts the proxy for the current test, and returns a client that reaches the cluster through it. */
-async function clientBehind(proxy: Proxy, program: string): Promise<Client> {
-  const port = await freePortBase(1);
-  const directory = mkdtempSync(join(tmpdir(), 'kindred-proxy-'));
-  const file = join(directory, 'proxy.conf');
-  writeFileSync(file, proxy.configFile(blockOf(proxy, port)));
-  const running = new Conversation(program, proxy.args(directory, file), {});
-  // Retries would hide a stream that the proxy has cut off.
-  const client = new Client([`127.0.0.1:${port}`], { timeoutMs: 60_000, attempts: 1 });
-  onTestFailed(() => console.error(running.lines.join('\n')));
-  onTestFinished(async () => {
-    client.close();
-    await running.end('SIGTERM');
-    rmSync(directory, { recursive: true, force: true });
-  });
-  for (const text of proxy.healthyLines) await running.until((line) => line.includes(text), 0);
-  await expect.poll(() => client.get('default', 'absent')).toMatchObject({ state: 'absent' });
-  return client;
-}
-
-test.for(proxies)('puts, a watch and a 3 MB pipeline pass through $name', async (proxy, { skip }) => {
+/** Starts the proxy for the current test with the first configuration after `section`, and returns its port. */
+async function startProxy(proxy: Proxy, section: string, { skip }: TestContext): Promise<number> {
   const program = [...(process.env['PATH'] ?? '').split(delimiter), '/usr/sbin']
     .map((directory) => join(directory, proxy.name))
     .find(existsSync);
   if (program === undefined) {
     return skip(`${proxy.name} is not installed (Debian: apt install ${proxy.debianPackage})`);
   }
-  const client = await clientBehind(proxy, program);
+  const port = await freePortBase(1);
+  const directory = mkdtempSync(join(tmpdir(), 'kindred-proxy-'));
+  const file = join(directory, 'proxy.conf');
+  writeFileSync(file, proxy.configFile(blockOf(proxy, port, section)));
+  const running = new Conversation(program, proxy.args(directory, file), {});
+  onTestFailed(() => console.error(running.lines.join('\n')));
+  onTestFinished(async () => {
+    await running.end('SIGTERM');
+    rmSync(directory, { recursive: true, force: true });
+  });
+  for (const text of proxy.healthyLines) await running.until((line) => line.includes(text), 0);
+  return port;
+}
+
+test('a large put from the console and a watch pass through nginx over HTTP', async (context) => {
+  const port = await startProxy(proxies[0] as Proxy, '## The HTTP API', context);
+  const key = keyOf('http');
+  await expect.poll(() => call(port, 'KeyValueService/Get', { key })).toMatchObject({ status: 200 });
+  const message = JSON.stringify({ key, omitData: true });
+  const head = headOf(
+    'WatchService/Watch',
+    `Content-Length: ${message.length + 5}`,
+    'application/connect+json',
+  );
+  const watch = new RawConnection(port, `${head}\0\0\0\0${String.fromCharCode(message.length)}${message}`);
+  await expect.poll(() => watch.received).toContain('synced');
+
+  const put = { key, value: { data: Buffer.alloc(1024 * 1024).toString('base64') } };
+  const headers = { host: 'db.example.com:8443', origin: 'https://db.example.com:8443' };
+  expect(await call(port, 'KeyValueService/Put', put, { headers })).toMatchObject({ status: 200 });
+  await expect.poll(() => watch.received).toContain(key.key);
+  expect(await call(port, 'KeyValueService/Get', { key }, { headers: { host: 'other.test' } })).toMatchObject(
+    { status: 403 },
+  );
+});
+
+test.for(proxies)('puts, a watch and a 3 MB pipeline pass through $name', async (proxy, context) => {
+  const port = await startProxy(proxy, '## nginx', context);
+  // Retries would hide a stream that the proxy has cut off.
+  const client = new Client([`127.0.0.1:${port}`], { timeoutMs: 60_000, attempts: 1 });
+  onTestFinished(() => client.close());
+  await expect.poll(() => client.get('default', 'absent')).toMatchObject({ state: 'absent' });
 
   const prefix = `${proxy.name}/watched/`;
   const keys = ['a', 'b', 'c'].map((name) => prefix + name);

@@ -6,7 +6,7 @@ import type { Foundation } from '../foundation.ts';
 /** Loads the HTTP API on demand, so that a node that doesn't serve it never loads its libraries. */
 export async function wireHttpApi(
   config: Config,
-  { env, log, admission, security }: Foundation,
+  { env, log, admission, security }: Pick<Foundation, 'env' | 'log' | 'admission' | 'security'>,
   readiness: () => Readiness,
 ): Promise<HttpApi> {
   const { HttpApi } = await import('../../http-api/http-api.ts');
