@@ -111,16 +111,17 @@ module.exports = {
     {
       name: 'http-api-only-translates',
       severity: 'error',
-      comment: 'http-api only translates HTTP requests: call an RPC through rpc.ts instead of importing a service',
+      comment:
+        'http-api only translates HTTP requests: call an RPC through rpc.ts instead of importing a service',
       from: sources('^src/http-api/'),
       to: outside('http-api|grpc-server|grpc|gen|config|observe|env|core'),
     },
     {
       name: 'http-api-loads-on-demand',
       severity: 'error',
-      comment: 'a node must not load the HTTP libraries unless http.api is on: use import() or import only types',
+      comment: 'a node must not load the HTTP libraries unless http.api is on: use import()',
       from: { path: '^src/', pathNot: '^src/(http-api|cli/dev)/|[.]test[.]ts$' },
-      to: { path: '^src/http-api/', dependencyTypesNot: ['dynamic-import', 'type-only'] },
+      to: { path: '^src/http-api/', dependencyTypesNot: ['dynamic-import'] },
     },
     {
       name: 'peer-link-stands-on-env',
@@ -134,7 +135,10 @@ module.exports = {
       name: 'only-api-and-node-know-the-grpc-server',
       severity: 'error',
       comment: 'api converts client messages to internal types: pass those types on, not the messages',
-      from: { path: '^src/', pathNot: '^src/(grpc-server|http-api|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$' },
+      from: {
+        path: '^src/',
+        pathNot: '^src/(grpc-server|http-api|api|node|cli)/|^src/main[.]ts$|[.]test[.]ts$',
+      },
       to: { path: '^src/grpc-server/' },
     },
     {

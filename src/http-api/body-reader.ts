@@ -3,10 +3,10 @@
  * instead of closing the connection, because a reset could destroy the response before the client reads it.
  */
 
+import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { UploadBudget } from '../core/admission/upload-window.ts';
 import { grouped } from '../core/coordinator/failure.ts';
 import type { Env } from '../env/env.ts';
-import type { Exchange } from './exchange.ts';
 import { Rejection } from './problem.ts';
 
 export interface BodyReaderDependencies {
@@ -20,6 +20,13 @@ export interface BodyReaderOptions {
   readonly bodyMsMax: number;
 }
 
+/** The part of an `Exchange` that reading its body needs. */
+interface Upload {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  onceOver(listener: () => void): void;
+}
+
 /** Each request may buffer this much without using the budget, so that large uploads can't block small requests. */
 const freeBytes = 16 * 1024;
 const noBytes: Buffer = Buffer.alloc(0);
@@ -28,14 +35,14 @@ export class BodyReader {
   readonly #dependencies: BodyReaderDependencies;
   readonly #options: BodyReaderOptions;
   /** One upload at a time may exceed the budget, which can be smaller than the largest valid body. */
-  #overdrawn: Exchange | undefined;
+  #overdrawn: Upload | undefined;
 
   constructor(dependencies: BodyReaderDependencies, options: BodyReaderOptions) {
     this.#dependencies = dependencies;
     this.#options = options;
   }
 
-  read(exchange: Exchange, bytesMax: number = this.#options.messageBytesMax): Promise<Buffer> {
+  read(exchange: Upload, bytesMax: number = this.#options.messageBytesMax): Promise<Buffer> {
     const { request, response } = exchange;
     const { 'content-length': length, 'content-encoding': encoding = 'identity' } = request.headers;
     if (encoding.toLowerCase() !== 'identity') {

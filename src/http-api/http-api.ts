@@ -171,7 +171,7 @@ export class HttpApi implements HttpApplication {
   }
 }
 
-/** Stands in for the transport while the node starts, and rejects every call with the reason for the wait. */
+/** Replaces the transport while the node starts, and rejects every call with the reason for the wait. */
 function startingTransport({ readiness, log }: HttpApiDependencies): ExchangeContext['transport'] {
   const starting = (): Rejection => {
     const state = readiness();

@@ -6,10 +6,9 @@ import { ErrorReason, WriteOutcome } from '../gen/kindred/v1/types.ts';
 import { boundedMessage } from '../grpc-server/bounded-message.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import { RpcError } from '../grpc-server/rpc-error.ts';
-import { reasonText } from '../grpc-server/status.ts';
+import { type ReportIncident, reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 import { notAppliedDetail } from '../grpc-server/transports/in-process.ts';
-import type { Exchange } from './exchange.ts';
 
 export interface ProblemDocument {
   readonly type: string;
@@ -95,7 +94,10 @@ export class Rejection extends RpcError {
 }
 
 /** Converts any thrown error. An unexpected error is a bug, so its text appears only in the log. */
-export function rpcErrorOf(error: unknown, { context }: Exchange): RpcError {
+export function rpcErrorOf(
+  error: unknown,
+  { context }: { readonly context: { readonly transport: { readonly reportIncident: ReportIncident } } },
+): RpcError {
   if (error instanceof RpcError) return error;
   const incident = context.transport.reportIncident(error);
   return new RpcError(

@@ -14,7 +14,6 @@ import { descriptors } from '../gen/descriptors.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';
 import { reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
-import type { HttpApi } from '../http-api/http-api.ts';
 import { type HttpPort, type Readiness, startHttp } from '../observe/http.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import type { EngineError } from '../storage/engine.ts';
@@ -24,7 +23,7 @@ import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
 import { ServiceRunner } from './service-runner.ts';
-import { wireHttpApi } from './wiring/wire-http-api.ts';
+import { type NodeHttpApi, wireHttpApi } from './wiring/wire-http-api.ts';
 import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
 
@@ -44,7 +43,7 @@ export class Node {
   readonly #health: MemberHealthSource;
   #server: ClientServer | undefined;
   #http: HttpPort | undefined;
-  #api: HttpApi | undefined;
+  #api: NodeHttpApi | undefined;
   #stopped: Promise<void> | undefined;
 
   /** Use `Node.start`. */
