@@ -4,6 +4,7 @@ import { type StatusObject, status } from '@grpc/grpc-js';
 import { Status } from '../gen/google/rpc/status.ts';
 import { ErrorDetail, WriteOutcome } from '../gen/kindred/v1/types.ts';
 import type { Attributes, Span, TraceCarrier, Tracer } from '../observe/tracing/span.ts';
+import type { IncomingCall } from './incoming-call.ts';
 import { detailsTrailer, reasonText } from './status.ts';
 import { codeText } from './status-code.ts';
 
@@ -26,11 +27,11 @@ const writeOutcomes: Readonly<Record<number, string>> = {
 export function startCallSpan(
   tracer: Tracer | undefined,
   method: string,
-  carrier: TraceCarrier,
+  carrier: TraceCarrier & Pick<IncomingCall, 'protocol'>,
   arrivedMs: number,
 ): Span | undefined {
   const span = tracer?.request(method, carrier, arrivedMs);
-  span?.set({ 'rpc.system.name': 'grpc', 'rpc.method': method });
+  span?.set({ 'rpc.system.name': carrier.protocol ?? 'grpc', 'rpc.method': method });
   return span;
 }
 

@@ -19,6 +19,8 @@ export interface IncomingCall {
   /** The W3C trace context headers, exactly as the caller sent them. They are read only if tracing is on. */
   readonly traceparent: string | undefined;
   readonly tracestate: string | undefined;
+  /** Set if the call arrived through the HTTP API. */
+  readonly protocol?: 'http';
   /** Returns the size of the request headers, excluding protocol headers. */
   headerBytes(): number;
   /** Returns true if the client's gRPC library marked this call as an automatic retry. */

@@ -88,6 +88,7 @@ const call: fc.Arbitrary<ReplicaCall> = fc.record({
   id,
   timeoutMs: fc.nat({ max: 0xffff_ffff }),
   call: fc.option(callBody, { nil: undefined, freq: 20 }),
+  trace: fc.option(fc.record({ traceparent: text, tracestate: text }), { nil: undefined, freq: 2 }),
 });
 
 const dot = fc.record({ replica: id, epoch: fc.nat({ max: 0xffff_ffff }), counter: id });

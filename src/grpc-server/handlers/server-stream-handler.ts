@@ -1,11 +1,14 @@
 /** Handles one server-streaming call, such as a batch or a watch. */
 
+import { type StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Failure } from '../../core/coordinator/failure.ts';
 import type { Caller } from '../../core/tls/caller.ts';
+import type { Span } from '../../observe/tracing/span.ts';
 import { callerAt } from '../../tls/connection-caller.ts';
 import type { QueuedCall } from '../call-queue.ts';
 import type { LongStream } from '../call-rules.ts';
+import { endCallSpan, failCallSpan, startCallSpan, traceQueue } from '../call-span.ts';
 import { addressAt, rejectionOf, rightsOf } from '../caller-access.ts';
 import type { IncomingStreamCall, PresentedCredentials } from '../incoming-call.ts';
 import { decodeRequest, encodeResponse, isFailure, type Method } from '../method.ts';
@@ -20,6 +23,7 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   readonly method: string;
   readonly arrivedMs: number;
   readonly requestBytes: number;
+  readonly span: Span | undefined;
   deadlineMs = 0;
   isRetry = false;
   readonly #parts: HandlerParts;
@@ -50,7 +54,12 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     this.method = method.name;
     this.arrivedMs = parts.clock.monotonicMs();
     this.requestBytes = call.request.length;
+    this.span = method.alwaysOn
+      ? undefined
+      : startCallSpan(parts.tracer, method.fullName, call, this.arrivedMs);
     call.onceOver(() => {
+      // The span has already ended, unless the client left before the call finished.
+      endCallSpan(this.span, status.CANCELLED);
       this.#sender.close();
       this.#over();
     });
@@ -67,10 +76,21 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
 
   #stop(failure: Failure): void {
     this.#stopped = true;
-    this.#sender.end(
-      this.#parts.failures.refuse(this.#method, failure, this.#incoming, this.#incoming.request),
-    );
+    this.#end(this.#parts.failures.refuse(this.#method, failure, this.#incoming, this.#incoming.request));
     this.#over();
+  }
+
+  /** Ends the call after its queued messages. */
+  #end(failure: StatusObject | undefined): void {
+    if (failure === undefined) endCallSpan(this.span, status.OK);
+    else failCallSpan(this.span, failure);
+    this.#sender.end(failure);
+  }
+
+  /** Rejects the call before its handler starts. */
+  #fail(failure: StatusObject): void {
+    failCallSpan(this.span, failure);
+    this.#incoming.fail(failure);
   }
 
   #over(): void {
@@ -131,12 +151,14 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
   }
 
   rejectLate(): void {
+    traceQueue(this.span, this.arrivedMs);
     const call = this.#incoming;
     if (call.cancelled) return;
-    call.fail(this.#parts.failures.rejectLate(this.#method, call, call.request));
+    this.#fail(this.#parts.failures.rejectLate(this.#method, call, call.request));
   }
 
   begin(): void {
+    traceQueue(this.span, this.arrivedMs);
     const call = this.#incoming;
     if (call.cancelled) return;
     const { admission, rules, failures } = this.#parts;
@@ -144,18 +166,18 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     const { rights } = this;
     const rejection = rules.refusal(method, this.#incoming, rights);
     if (rejection !== undefined) {
-      call.fail(failures.refuse(method, rejection, call, call.request));
+      this.#fail(failures.refuse(method, rejection, call, call.request));
       return;
     }
     const bytes = this.requestBytes;
     const isCounted = !method.alwaysOn && !method.watches;
     if (isCounted && !admission.enter(bytes)) {
-      call.fail(failures.refuse(method, failures.full(), call, call.request));
+      this.#fail(failures.refuse(method, failures.full(), call, call.request));
       return;
     }
     const tooMany = method.watches ? rules.openWatch(this) : undefined;
     if (tooMany !== undefined) {
-      call.fail(failures.refuse(method, failures.overloaded(tooMany), call, call.request));
+      this.#fail(failures.refuse(method, failures.overloaded(tooMany), call, call.request));
       return;
     }
     const leave = (): void => {
@@ -170,18 +192,18 @@ export class ServerStreamHandler<Q, A> implements StreamingCall<A>, LongStream, 
     const problem = isFailure(request) ? request : permitted();
     if (problem !== undefined) {
       leave();
-      call.fail(failures.refuse(method, problem, call, call.request));
+      this.#fail(failures.refuse(method, problem, call, call.request));
       return;
     }
     if (method.watches) this.#permitted = permitted;
     this.#handle(request as Q, this).then(
       () => {
         leave();
-        this.#sender.end(undefined);
+        this.#end(undefined);
       },
       (error: unknown) => {
         leave();
-        this.#sender.end(failures.failed(method, error, call, call.request));
+        this.#end(failures.failed(method, error, call, call.request));
       },
     );
   }

@@ -122,6 +122,10 @@ class InProcessCall implements IncomingCall {
     return this.origin.stream;
   }
 
+  get protocol(): 'http' {
+    return 'http';
+  }
+
   get traceparent(): string | undefined {
     return this.origin.traceparent;
   }

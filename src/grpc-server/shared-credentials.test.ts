@@ -1,0 +1,38 @@
+import { Metadata } from 'nice-grpc';
+import { expect, onTestFinished, test } from 'vitest';
+import { clientsOf, startClientPort } from '../../test/support/grpc/client-port.ts';
+import { newParent } from '../../test/support/tracing/received-spans.ts';
+import { AccessControl } from '../access/access-control.ts';
+import { systemEnv } from '../env/system-env.ts';
+
+test('calls that differ in their traceparent identify their caller once for each token', async () => {
+  const ignore = (): void => {};
+  const control = new AccessControl(
+    {
+      clock: systemEnv().clock,
+      layout: { map: { clusterId: 'test' }, members: [] },
+      observer: { rejected: ignore, operationStarted: ignore, bytesTransferred: ignore },
+    },
+    { trustLoopback: false },
+  );
+  const identified: unknown[] = [];
+  const port = await startClientPort({
+    access: {
+      verify: () => undefined,
+      rightsOf(shown) {
+        identified.push(shown.authorization);
+        return control.rightsOf(shown);
+      },
+    },
+  });
+  const { channel, keyValue } = clientsOf(port.address);
+  onTestFinished(async () => {
+    channel.close();
+    await port.stop();
+  });
+  for (const authorization of ['Bearer a', 'Bearer a', 'Bearer a', 'Bearer b', 'Bearer b']) {
+    const metadata = Metadata({ authorization, traceparent: newParent().traceparent });
+    await keyValue.get({ key: { key: Buffer.from('k') } }, { metadata });
+  }
+  expect(identified).toEqual(['Bearer a', 'Bearer b']);
+});
