@@ -48,6 +48,8 @@ export interface RealClusterOptions {
 
 export interface NodeDifference {
   readonly data?: string;
+  /** Additional environment variables. */
+  readonly environment?: Readonly<Record<string, string>>;
   readonly flags?: readonly string[];
 }
 
@@ -60,6 +62,8 @@ export class RealNode {
   readonly diagnostics: DiagnosticServiceClient;
   readonly topology: TopologyServiceClient;
   readonly channel: Channel;
+  /** Additional environment variables for later starts. */
+  environment: NodeDifference['environment'];
   #child: ChildProcess | undefined;
   #exited: Promise<number | string> = Promise.resolve('never started');
   #log = '';
@@ -108,7 +112,10 @@ export class RealNode {
   start(furtherFlags: readonly string[] = []): void {
     this.#log = '';
     const [command, ...rest] = this.#command as [string, ...string[]];
-    const child = spawn(command, [...rest, ...furtherFlags], { stdio: ['ignore', 'pipe', 'pipe', 'ipc'] });
+    const child = spawn(command, [...rest, ...furtherFlags], {
+      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+      env: { ...process.env, ...this.environment },
+    });
     this.#child = child;
     const keep = (text: Buffer): void => {
       this.#log = (this.#log + text.toString()).slice(-logKept);
@@ -207,7 +214,7 @@ export class RealCluster {
     }).flat();
     const nodes = Array.from({ length: count }, (_, index) => {
       const id = `n${index + 1}`;
-      const { data = join(directory, id), flags: flagsOfNode = [] } = of(id);
+      const { data = join(directory, id), flags: flagsOfNode = [], environment } = of(id);
       const own = [
         '--node',
         id,
@@ -232,7 +239,9 @@ export class RealCluster {
         ...flags,
         ...flagsOfNode,
       ];
-      return new RealNode(id, portsOf(index), data, command, '127.0.0.1', options.credentials);
+      const node = new RealNode(id, portsOf(index), data, command, '127.0.0.1', options.credentials);
+      node.environment = environment;
+      return node;
     });
     return new RealCluster(nodes, directory, options.directory === undefined);
   }
