@@ -24,6 +24,7 @@ import { runScan } from './commands/scan.ts';
 import { runSizes } from './commands/sizes.ts';
 import { runSoak } from './commands/soak.ts';
 import { runSteady } from './commands/steady.ts';
+import { runTracing } from './commands/tracing.ts';
 import { runWatch } from './commands/watch.ts';
 import { runYcsb } from './commands/ycsb-run.ts';
 import { runCounters } from './profiling/counters.ts';
@@ -212,6 +213,13 @@ measuring(
     runWatch(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
   ),
 );
+
+measuring('tracing', 'compare tracing 1% and 100% of requests with no tracing (4 minutes)')
+  .addOption(new Option('--client <name>', 'client library').choices(languages).default('go'))
+  .action((flags: CommonFlags & { client: Language }) => {
+    const times = timesOf(flags, { seconds: 5, warmUpMs: 15_000, rounds: 10 });
+    return withSession(flags, (session) => runTracing(session, { ...times, client: flags.client }));
+  });
 
 measuring(
   'hot-key',

@@ -242,6 +242,7 @@ export const resultKinds = [
   'counters',
   'linearizable',
   'watch',
+  'tracing',
   'hot-key',
   'steady',
   'earlier',

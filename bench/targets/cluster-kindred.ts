@@ -23,6 +23,8 @@ export interface KindredOptions {
   readonly buckets?: readonly object[];
   /** Additional settings, as `name=value`. */
   readonly settings?: readonly string[];
+  /** Additional environment variables. */
+  readonly environment?: Readonly<Record<string, string>>;
   /** Restarts the nodes in `directory` on their previous ports, where their peers expect them. */
   readonly keepsPorts?: boolean;
   /** The startup timeout. */
@@ -91,6 +93,7 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
         ],
         logPath: join(directory, `${id}.log`),
         ipc: true,
+        environment: options.environment,
         ...(readyMsMax === undefined ? {} : { readyMsMax }),
       }),
   );

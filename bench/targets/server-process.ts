@@ -16,6 +16,8 @@ export interface ServerCommand {
   readonly args: readonly string[];
   /** The file that receives stdout and stderr. */
   readonly logPath: string;
+  /** Additional environment variables. */
+  readonly environment?: Readonly<Record<string, string>> | undefined;
   /** Opens an IPC channel, so that the server can exit when its parent does. */
   readonly ipc: boolean;
   /** The startup timeout. */
@@ -50,7 +52,7 @@ export class ServerProcess {
     const log = openSync(command.logPath, 'w');
     const child = spawn(command.program, command.args, {
       stdio: command.ipc ? ['ignore', log, log, 'ipc'] : ['ignore', log, log],
-      env: environment(),
+      env: { ...environment(), ...command.environment },
     });
     closeSync(log);
     this.#child = child;
