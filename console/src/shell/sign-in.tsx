@@ -36,7 +36,7 @@ export function SignIn({ problem, onCancel }: SignInProps): ReactElement {
           label="Access token"
           hint={
             <>
-              To create a token, run <code>kindred token create NAME</code>. The console keeps it until you
+              To create a token, run <code>kindred token create NAME</code>. The console keeps the token until you
               close this tab.
             </>
           }
@@ -45,6 +45,8 @@ export function SignIn({ problem, onCancel }: SignInProps): ReactElement {
             type="password"
             autoComplete="off"
             required
+            // biome-ignore lint/a11y/noAutofocus: this is the only field on the page
+            autoFocus
             onChange={(event) => setToken(event.target.value)}
           />
         </Field>
@@ -62,6 +64,8 @@ async function signIn(token: string): Promise<void> {
   if (!/^[\x21-\x7e]+$/.test(token)) throw new Error('a token has no spaces or special characters');
   const headers = { authorization: `Bearer ${token}` };
   const { problem } = await access.whoAmI({}, { headers, timeoutMs });
+  // The node describes a malformed token in terms of the header, which the user never sees.
+  if (problem.includes('"authorization" header')) throw new Error('this is not a valid access token');
   if (problem !== '') throw new Error(problem);
   storeToken(token);
   // Reload the page, so that no data of the previous identity stays in memory.

@@ -39,7 +39,7 @@ export function Filters({ bucket, prefix, group, onBucket, onPrefix, onGroup }: 
         <Filter
           key={`group ${bucket}`}
           label="Group"
-          placeholder={groups?.[0] === undefined ? 'No group' : `No group. Try ${groups[0]}`}
+          placeholder={groups?.length ? 'Choose a group' : 'No group'}
           value={group}
           suggestions={groups ?? []}
           onChange={onGroup}

@@ -31,8 +31,10 @@ export function KeyDetail({ address, bucket }: KeyDetailProps): ReactElement {
   const [dialog, setDialog] = useState<{ readonly name: DialogName; readonly target: Target }>();
   const [result, setResult] = useState<string>();
   const element = useRef<HTMLElement>(null);
-  // On a phone, this pane is below the list.
-  useEffect(() => void element.current?.scrollIntoView({ block: 'nearest' }), []);
+  useEffect(() => {
+    // On a narrow screen, this pane is below the list.
+    if (matchMedia('(width < 1000px)').matches) element.current?.scrollIntoView({ block: 'nearest' });
+  }, []);
   const onWritten = (text?: string): void => {
     setResult(text);
     void query.refetch();
@@ -41,7 +43,7 @@ export function KeyDetail({ address, bucket }: KeyDetailProps): ReactElement {
   return (
     <section ref={element} className="card stack data-detail" aria-label="Selected key">
       <div className="card-header">
-        <h2 className="mono">{keyText(address.key)}</h2>
+        <h2 className="mono" data-long={address.key.length > 80}>{keyText(address.key)}</h2>
         {may('inspect', bucket.name, guardedKey(address)) && (
           <Link className="button small" href={keyLink('key', address)}>
             <KeyRound aria-hidden size={14} />

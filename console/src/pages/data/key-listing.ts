@@ -129,10 +129,12 @@ export class KeyListing {
   }
 
   async #scanAgain(concurrent: ReadonlyMap<string, Row>): Promise<void> {
-    const pages = Math.floor((this.#scanned.size + this.#added.size) / pageSize) + 1;
+    // A complete list gets room for new keys, so that it stays complete.
+    const room = this.#status.isComplete ? this.#added.size + pageSize : 0;
+    const limit = Math.min(Math.max(pageSize, this.#scanned.size + room), maxReloadedRows);
     const scanned = new Map<string, Row>();
     let last: Page | undefined;
-    for await (last of this.#pages(new Uint8Array(), Math.min(pages * pageSize, maxReloadedRows))) {
+    for await (last of this.#pages(new Uint8Array(), limit)) {
       for (const row of last.rows) scanned.set(row.id, row);
     }
     const { resumeToken, isComplete, fraction } = last as Page;

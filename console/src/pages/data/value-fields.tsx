@@ -71,7 +71,7 @@ export function ValueFields({ form, content, onChange }: ValueFieldsProps): Reac
         >
           <textarea
             className="mono"
-            rows={10}
+            rows={8}
             spellCheck={false}
             aria-invalid={problem !== undefined}
             value={draft.text}
@@ -112,6 +112,7 @@ interface MetadataFieldsProps {
 function MetadataFields({ entries, onChange }: MetadataFieldsProps): ReactElement {
   return (
     <div className="field">
+      {entries.length > 0 && <span className="data-label">Metadata</span>}
       {entries.map(([name, value], index) => (
         // biome-ignore lint/suspicious/noArrayIndexKey: a name changes while the user types it
         <div key={index} className="data-metadata">

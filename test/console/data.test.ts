@@ -1,0 +1,283 @@
+/**
+ * The Data page, in Chromium against a real node.
+ *
+ * @module-tag slow
+ */
+
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import { createClient } from 'nice-grpc';
+import type { Browser, Locator, Page } from 'playwright-core';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
+import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
+import { consoleFlags, launchBrowser, openTab, type Tab } from './browser.ts';
+
+let cluster: RealCluster;
+let node: RealNode;
+let browser: Browser;
+let tab: Tab;
+let page: Page;
+let origin: string;
+
+beforeAll(async () => {
+  const flags = [...consoleFlags, ...quickFlags];
+  [cluster, browser] = await Promise.all([RealCluster.start({ nodes: 1, flags }), launchBrowser()]);
+  node = cluster.nodes[0] as RealNode;
+  origin = `http://127.0.0.1:${node.ports.http}`;
+  const settings = { conflict_policy: 'linearizable' };
+  await createClient(ClusterServiceDefinition, node.channel).createBucket({ name: 'seats', settings });
+  tab = await openTab(browser, 'about:blank');
+  page = tab.page;
+});
+afterEach(() => expect(tab.errors.splice(0)).toEqual([]));
+afterAll(async () => {
+  await browser?.close();
+  await cluster?.[Symbol.asyncDispose]();
+});
+
+const url = (key: string, bucket = 'default'): string =>
+  `${origin}/v1/buckets/${bucket}/keys/${encodeURIComponent(key)}`;
+const read = async (key: string, bucket?: string): Promise<string> => (await fetch(url(key, bucket))).text();
+const button = (name: string): Locator => page.getByRole('button', { name, exact: true });
+const field = (name: string): Locator => page.getByRole('dialog').getByLabel(name, { exact: true });
+const list = (): Locator => page.getByRole('region', { name: 'Keys', exact: true });
+const detail = (): Locator => page.getByRole('region', { name: 'Selected key' });
+
+async function write(target: string, body: string, init: RequestInit = {}): Promise<void> {
+  const response = await fetch(target, { method: 'PUT', body, ...init });
+  expect(response.ok, await response.text()).toBe(true);
+}
+
+async function open(query: Record<string, string>): Promise<void> {
+  await page.goto(`${origin}/console/data?${new URLSearchParams(query)}`);
+  await list().getByText('Live', { exact: true }).waitFor();
+}
+
+async function submit(action: string): Promise<void> {
+  await page.getByRole('dialog').getByRole('button', { name: action, exact: true }).click();
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+}
+
+test('the first page load transfers less than 300 KB and contacts no other host', async () => {
+  await using fresh = await openTab(browser, 'about:blank');
+  const origins = new Set<string>();
+  fresh.page.on('request', (request) => origins.add(new URL(request.url()).origin));
+  await fresh.page.goto(`${origin}/console/`);
+  await fresh.page.getByRole('heading', { name: 'Overview', level: 1 }).waitFor();
+  const transferred = await fresh.page.evaluate<number>(`document.fonts.ready.then(() =>
+    performance.getEntries().reduce((sum, entry) => sum + (entry.transferSize ?? 0), 0))`);
+  expect(transferred).toBeGreaterThan(100_000);
+  expect(transferred).toBeLessThan(300_000);
+  expect([...origins]).toEqual([origin]);
+  expect(fresh.errors).toEqual([]);
+});
+
+test('loads pages while scrolling, filters by prefix and lists a group in order', async () => {
+  const keys = [
+    ...Array.from({ length: 250 }, (_, index) => ({ key: Buffer.from(`page/${index}`) })),
+    ...['b', 'c', 'a'].map((name) => ({ group: Buffer.from('chat/1'), groupKey: Buffer.from(name) })),
+  ];
+  const mutations = keys.map((key) => ({ op: { $case: 'put', value: { key, value: {} } } as const }));
+  for await (const { status } of node.keyValue.batchWrite({ mutations })) expect(status).toBeUndefined();
+  await open({ prefix: 'page/' });
+  await list().getByText('Keys outside a group come in no particular order.').waitFor();
+  await expect
+    .poll(async () => {
+      await page.evaluate(`document.querySelector('.data-rows').scrollTop = 1e6`);
+      return await list().getByRole('heading').textContent();
+    })
+    .toBe('250 keys');
+  expect(await list().getByRole('link').count()).toBeLessThan(50);
+
+  await page.getByLabel('Prefix').fill('page/24');
+  await list().getByRole('heading', { name: '11 keys', exact: true }).waitFor();
+  expect(new URL(page.url()).searchParams.get('prefix')).toBe('page/24');
+
+  await open({ group: 'chat/1' });
+  await expect.poll(() => list().getByRole('link').allTextContents()).toEqual(['a', 'b', 'c']);
+  await list().getByRole('link').first().focus();
+  await page.keyboard.press('ArrowDown');
+  await page.keyboard.press('Enter');
+  await detail().getByText('The value is empty.').waitFor();
+  expect(new URL(page.url()).search).toBe('?bucket=default&group=chat%2F1&key=b');
+});
+
+test('creates, edits and deletes a key, and keeps its content type, metadata and TTL', async () => {
+  await open({ prefix: 'users/' });
+  await button('New key').click();
+  await field('Key').fill('users/ann');
+  await button('JSON').click();
+  await field('Value').fill('{"id":');
+  await page.getByText('This is not valid JSON').waitFor();
+  expect(await button('Create').isDisabled()).toBe(true);
+  await field('Value').fill('{"id":12345678901234567891}');
+  await field('Content type').fill('application/json');
+  await button('Add metadata').click();
+  await field('Metadata name 1').fill('owner');
+  await field('Metadata value 1').fill('ann');
+  await field('TTL').fill('3h');
+  expect(await tab.violations()).toEqual([]);
+  await submit('Create');
+  await detail().getByText('"id": 12345678901234567891').waitFor();
+  await list().getByRole('link', { name: 'users/ann 3 h left' }).waitFor();
+  expect(await tab.violations()).toEqual([]);
+
+  const attributes = async (): Promise<unknown> => {
+    const { headers } = await fetch(url('users/ann'), { method: 'HEAD' });
+    return ['content-type', 'kindred-metadata', 'kindred-expires'].map((name) => headers.get(name));
+  };
+  const before = await attributes();
+  expect(before).toEqual(['application/json', 'owner=ann', expect.any(String)]);
+  await button('Edit').click();
+  await field('Value').fill('{"id":2}');
+  await submit('Save');
+  await detail().getByText('"id": 2').waitFor();
+  expect(await attributes()).toEqual(before);
+
+  await button('New key').click();
+  await field('Key').fill('users/ann');
+  await button('Create').click();
+  await page.getByRole('alert').getByText('already exists').waitFor();
+  await button('Cancel').click();
+  expect(await read('users/ann')).toBe('{"id":2}');
+
+  await button('Set TTL').click();
+  expect(await tab.violations()).toEqual([]);
+  await submit('Save');
+  await detail().getByText('Never expires').waitFor();
+
+  await button('Delete').click();
+  expect(await tab.violations()).toEqual([]);
+  await submit('Delete');
+  await list().getByText('No keys found').waitFor();
+  expect((await fetch(url('users/ann'))).status).toBe(404);
+});
+
+test('shows live changes, keeps the draft, and saves a stale edit as a sibling', async () => {
+  await open({ prefix: 'live/' });
+  await write(url('live/note'), 'one\r\ntwo');
+  await list().getByRole('link', { name: 'live/note' }).click();
+  await button('Edit').click();
+  await field('Value').fill('one\nmine');
+  await write(url('live/note'), 'theirs');
+  await page.getByText('This key changed after you started editing.').waitFor();
+  expect(await field('Value').inputValue()).toBe('one\nmine');
+  expect(await tab.violations()).toEqual([]);
+  await submit('Save');
+  await list().getByText('2 siblings').waitFor();
+  const { versions } = JSON.parse(await read('live/note')) as { versions: { value: string }[] };
+  expect(versions.map(({ value }) => value).sort()).toEqual(['one\r\nmine', 'theirs']);
+  const links = ['Compare them on the Conflicts page.', 'Inspect replicas'];
+  expect(
+    await Promise.all(links.map((name) => page.getByRole('link', { name }).getAttribute('href'))),
+  ).toEqual([
+    '/console/conflicts?bucket=default&key=live%2Fnote',
+    '/console/key?bucket=default&key=live%2Fnote',
+  ]);
+});
+
+test('closes the watch while the tab is hidden, and catches up afterward', async () => {
+  const setHidden = (hidden: boolean): Promise<unknown> =>
+    page.evaluate(`Object.defineProperty(document, 'hidden', { value: ${hidden}, configurable: true });
+      document.dispatchEvent(new Event('visibilitychange'))`);
+  await open({ prefix: 'hidden/' });
+  const closed = page.waitForEvent('requestfailed', (request) => request.url().endsWith('/Watch'));
+  await setHidden(true);
+  await closed;
+  await write(url('hidden/a'), 'a');
+  await setHidden(false);
+  await list().getByRole('link', { name: 'hidden/a' }).waitFor();
+});
+
+test('a linearizable bucket rejects a stale edit until the user accepts the newer version', async () => {
+  await write(url('12a', 'seats'), 'ann');
+  await open({ bucket: 'seats', key: '12a' });
+  await button('Edit').click();
+  await field('Value').fill('carla');
+  await write(url('12a', 'seats'), 'ben');
+  await button('Replace this change when I save').waitFor();
+  await button('Save').click();
+  await page.getByRole('alert').getByText('Nothing was changed.').waitFor();
+  expect(await read('12a', 'seats')).toBe('ben');
+  await button('Replace this change when I save').click();
+  await submit('Save');
+  expect(await read('12a', 'seats')).toBe('carla');
+});
+
+test('changes counters, flags, sets and fields', async () => {
+  const fields = {
+    views: { count: 41 },
+    open: { flag: true },
+    tags: { set: { add: ['old'] } },
+    x: { count: 1 },
+  };
+  await write(url('stats'), JSON.stringify({ fields }), { method: 'PATCH' });
+  await open({ key: 'stats', prefix: 'stats' });
+  await button('Increment views').click();
+  await detail().getByText('42', { exact: true }).waitFor();
+  await button('Disable open').click();
+  await button('Enable open').waitFor();
+  expect(await tab.violations()).toEqual([]);
+  await button('Add a member to tags').click();
+  await field('Member to add').fill('new');
+  await submit('Apply');
+  await button('Remove the member old').click();
+  await submit('Remove');
+  await button('Remove the field x').click();
+  await submit('Remove');
+  await button('Add a field').click();
+  await field('Type').selectOption('Register');
+  await field('Field name').fill('title');
+  await field('New value').fill('Home');
+  expect(await tab.violations()).toEqual([]);
+  await submit('Apply');
+  expect(JSON.parse(await read('stats'))).toEqual({
+    fields: {
+      views: { count: '42' },
+      open: { flag: false },
+      tags: { set: ['new'] },
+      title: { assign: 'Home' },
+    },
+  });
+});
+
+test('markup in keys, values, content types and metadata stays text', async () => {
+  const markup = '<svg id="planted" onload="window.ran=1"><script>window.ran=1</script></svg>';
+  const value = { data: Buffer.from(markup), contentType: markup, metadata: { [markup]: markup } };
+  await node.keyValue.put({ key: { key: Buffer.from(markup) }, value });
+  await open({ prefix: '<' });
+  await list().getByRole('link', { name: markup }).click();
+  // The markup appears as the key, the content type, the value, and the name and value of the metadata.
+  await expect.poll(() => detail().getByText(markup).count()).toBe(5);
+  await button('Edit').click();
+  expect(await field('Value').inputValue()).toBe(markup);
+  expect(await page.evaluate(`[window.ran, document.getElementById('planted')]`)).toEqual([undefined, null]);
+});
+
+test.for([
+  ['text/html', '<p>stored</p><script>window.ran=1</script>'],
+  ['image/svg+xml', '<svg xmlns="http://www.w3.org/2000/svg"><script>window.ran=1</script></svg>'],
+] as const)('the browser does not run the script in a stored %s value', async ([type, body]) => {
+  await write(url(type), body, { headers: { 'content-type': type } });
+  await using stored = await openTab(browser, url(type));
+  const state = await stored.page.evaluate('[document.contentType, window.ran, window.origin]');
+  expect(state).toEqual([type, undefined, 'null']);
+  // Chromium reports the blocked script, and may look for an icon.
+  expect(stored.errors.filter((error) => !/Blocked script execution|favicon/.test(error))).toEqual([]);
+});
+
+test('the copied curl command reads a key with quotes, dots and percent signs', async () => {
+  const key = `odd/../it's "$HOME" %41?#é`;
+  await write(url(key), 'found it');
+  await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
+  await open({ key });
+  await detail().getByText('found it').waitFor();
+  await button('Copy as').click();
+  await button('Copy').click();
+  await button('Copied').waitFor();
+  expect(await tab.violations()).toEqual([]);
+  const command = await page.evaluate<string>('navigator.clipboard.readText()');
+  const { stdout } = await promisify(execFile)('sh', ['-c', command], { env: { PATH: process.env['PATH'] } });
+  expect(stdout).toBe('found it');
+});
