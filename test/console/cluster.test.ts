@@ -66,7 +66,7 @@ test('reports a killed node, its hints and its recovery', async () => {
   await alarm.getByText('Reported by n1 and n2').waitFor();
   await until(async () => {
     await put('missed');
-    return /Writes[1-9]/.test((await card('Client requests').textContent()) ?? '');
+    return /Writes(?!0\/s)\d/.test((await card('Client requests').textContent()) ?? '');
   });
   expect(await tab.violations()).toEqual([]);
 
@@ -133,6 +133,10 @@ test('previews and applies a plan that adds a waiting node', async () => {
   joiner = new RealNode('n4', { client, peer, http }, data, command);
   joiner.start();
 
+  let applied = 0;
+  page.on('request', (request) => {
+    if (request.url().endsWith('/ApplyChange')) applied++;
+  });
   await visit('Cluster');
   await press('Add n4');
   await page.getByLabel('Weight of n4').fill('2');
@@ -144,6 +148,13 @@ test('previews and applies a plan that adds a waiting node', async () => {
   expect([before, received]).toEqual(['0', after]);
   expect(await preview.textContent()).toContain(`This plan moves ${received} of 192 partition replicas`);
   expect(await tab.violations()).toEqual([]);
+  // The second click of a double click on Preview lands on this button, and must not apply the plan.
+  const apply = preview.getByRole('button', { name: 'Apply the plan' });
+  await apply.dispatchEvent('click', { detail: 2 });
+  await press('Edit the plan');
+  expect(await page.getByLabel('Weight of n4').inputValue()).toBe('2');
+  expect(applied).toBe(0);
+  await press('Preview');
   await submit('Apply the plan');
 
   await page.getByText('The last change completed').waitFor();
@@ -155,4 +166,20 @@ test('previews and applies a plan that adds a waiting node', async () => {
   expect(topology?.nodes.at(-1)).toMatchObject({ id: 'n4', weight: 2, ownedFraction: Number(after) / 64 });
   await visit('Overview');
   await verdict('All 4 nodes are up');
+});
+
+test('aborts a change that waits for a node that is down', async () => {
+  await (cluster.nodes[2] as RealNode).kill('SIGKILL');
+  await visit('Cluster');
+  await row(card('Membership'), 'n3').getByText('Failed').waitFor();
+  await press('Plan a change');
+  await page.getByLabel('Weight of n3').fill('5');
+  await press('Preview');
+  await submit('Apply the plan');
+  await press('Abort');
+  expect(await tab.violations()).toEqual([]);
+  await submit('Abort the change');
+  await card('Membership')
+    .getByText(/rolled back/)
+    .waitFor();
 });

@@ -33,11 +33,13 @@ export function ChangeProgress({
   mayAbort,
 }: ChangeProps & { readonly mayAbort: boolean }): ReactNode {
   const [isAborting, setIsAborting] = useState(false);
+  // The status doesn't distinguish a rollback from a normal cleanup phase until the change has ended.
+  const [rollbackMap, setRollbackMap] = useState<bigint>();
   if (status.change === undefined) return null;
   const { state, step, duration, buckets } = status.change;
-  const isAborted = state === ClusterChange_State.ABORTED;
   if (!isChanging(status)) {
-    if (isAborted) return <Notice tone="neutral">The last change was rolled back.</Notice>;
+    if (state === ClusterChange_State.ABORTED)
+      return <Notice tone="neutral">The last change was rolled back.</Notice>;
     return (
       <Notice tone="success">The last change completed{duration && ` in ${durationText(duration)}`}.</Notice>
     );
@@ -46,7 +48,7 @@ export function ChangeProgress({
     <div className="stack cluster-change">
       <div className="card-header">
         <h3>
-          {isAborted ? 'The change is being rolled back' : 'A change is in progress'}
+          {status.mapNumber === rollbackMap ? 'The change is being rolled back' : 'A change is in progress'}
           {duration !== undefined && <span className="muted"> · {durationText(duration)}</span>}
         </h3>
         {mayAbort && step !== ChangeStep.TIDY && (
@@ -57,7 +59,7 @@ export function ChangeProgress({
       </div>
       <ol className="cluster-phases">
         {phases.map(([phase, name, explanation]) => (
-          <li key={name} aria-current={phase === step && 'step'} data-done={phase < step && !isAborted}>
+          <li key={name} aria-current={phase === step && 'step'}>
             <strong>{name}</strong>
             <span className="muted">{explanation}</span>
           </li>
@@ -69,12 +71,33 @@ export function ChangeProgress({
         </p>
       ))}
       {status.waitsFor.length > 0 && <p className="muted">{status.waitsFor.map(sentence).join(' ')}</p>}
-      {isAborting && <AbortDialog status={status} down={down} onClose={() => setIsAborting(false)} />}
+      {step === ChangeStep.TIDY &&
+        status.members
+          .filter(({ id, state }) => state === MemberState.LEAVING && down.includes(id))
+          .map(({ id }) => (
+            <p key={id}>
+              If {id} is permanently gone, run <code>kindred cluster abort --lost {id}</code> to finish
+              without it.
+            </p>
+          ))}
+      {isAborting && (
+        <AbortDialog
+          status={status}
+          down={down}
+          onAborted={setRollbackMap}
+          onClose={() => setIsAborting(false)}
+        />
+      )}
     </div>
   );
 }
 
-function AbortDialog({ status, down, onClose }: ChangeProps & { onClose(): void }): ReactElement {
+interface AbortProps extends ChangeProps {
+  onAborted(mapNumber: bigint): void;
+  onClose(): void;
+}
+
+function AbortDialog({ status, down, onAborted, onClose }: AbortProps): ReactElement {
   const [checked, setChecked] = useState<readonly string[]>([]);
   const missing = status.members
     .filter(({ id, state }) => state === MemberState.JOINING && down.includes(id))
@@ -85,7 +108,9 @@ function AbortDialog({ status, down, onClose }: ChangeProps & { onClose(): void 
       title="Abort the change?"
       action="Abort the change"
       destructive
-      run={() => change((options) => cluster.abortChange({ lost }, options))}
+      run={() =>
+        change(async (options) => onAborted((await cluster.abortChange({ lost }, options)).mapNumber))
+      }
       onClose={onClose}
     >
       <p>The cluster returns to its previous members and replicas. Reads and writes continue.</p>

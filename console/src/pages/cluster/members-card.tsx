@@ -91,20 +91,19 @@ function MemberTable({ status, down, onAdd }: TableProps): ReactElement {
                 <th scope="row">{isWaiting ? <NodeName id={id} /> : <NodeLink id={id} />}</th>
                 <td>
                   <Role member={member} /> {down.includes(id) && <NodeStateBadge state={NodeState.FAILED} />}
+                  {isWaiting && onAdd !== undefined && (
+                    <Button small variant="primary" aria-label={`Add ${id}`} onClick={() => onAdd(id)}>
+                      Add
+                    </Button>
+                  )}
                 </td>
                 <td title={address}>{address}</td>
                 <td title={zone}>{zone}</td>
                 <td className="number">{weight}</td>
                 <td>
-                  {isWaiting && onAdd !== undefined ? (
-                    <Button small variant="primary" aria-label={`Add ${id}`} onClick={() => onAdd(id)}>
-                      Add
-                    </Button>
-                  ) : (
-                    <Meter fraction={ownedFraction} color={nodeColor(id)}>
-                      {percentText(ownedFraction)}
-                    </Meter>
-                  )}
+                  <Meter fraction={ownedFraction} color={nodeColor(id)}>
+                    {percentText(ownedFraction)}
+                  </Meter>
                 </td>
                 {showsProgress && (
                   <td className="cluster-wide">{!isWaiting && <Progress member={member} />}</td>

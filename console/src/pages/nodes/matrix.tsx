@@ -46,10 +46,11 @@ export function Matrix({ members }: { readonly members: readonly MemberHealth[] 
         </table>
       </ScrollArea>
       <p className="muted nodes-note">
-        The number is phi, which measures how overdue a heartbeat is. At phi 1, the chance that the heartbeat
-        will still arrive is 10%, and at phi 2 it is 1%. By default, a node becomes{' '}
-        <Badge tone="warning">Suspect</Badge> at 5 and can be declared <Badge tone="danger">Failed</Badge> at
-        8. Phi stays at 0 for a node that is monitored only through gossip.
+        {isDense ? "A cell's tooltip shows" : 'The number is'} phi, which measures how overdue a heartbeat is.
+        At phi 1, the chance that the heartbeat will still arrive is 10%, and at phi 2 it is 1%. By default, a
+        node becomes <Badge tone="warning">Suspect</Badge> at 5 and can be declared{' '}
+        <Badge tone="danger">Failed</Badge> at 8. Phi stays at 0 for a node that is monitored only through
+        gossip.
       </p>
     </Card>
   );
