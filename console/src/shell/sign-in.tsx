@@ -36,8 +36,8 @@ export function SignIn({ problem, onCancel }: SignInProps): ReactElement {
           label="Access token"
           hint={
             <>
-              To create a token, run <code>kindred token create NAME</code>. The console keeps the token until you
-              close this tab.
+              To create a token, run <code>kindred token create NAME</code>. The console keeps the token until
+              you close this tab.
             </>
           }
         >

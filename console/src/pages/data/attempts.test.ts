@@ -39,7 +39,8 @@ test('prepares a new write after a rejection or a change to the form', async () 
 
 test('the outcome stays unknown if a retry is rejected', async () => {
   const attempts = new Attempts();
-  const write: Write = ({ retry }) => Promise.reject(retry ? notApplied('the node is overloaded') : new Error('lost'));
+  const write: Write = ({ retry }) =>
+    Promise.reject(retry ? notApplied('the node is overloaded') : new Error('lost'));
   await expect(attempts.run([], () => write)).rejects.toThrow('lost');
   const failure = await attempts.run([], () => write).catch(failureOf);
   expect(failure).toMatchObject({ message: 'The node is overloaded.', detail: undefined });

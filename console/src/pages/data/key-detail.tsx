@@ -43,7 +43,9 @@ export function KeyDetail({ address, bucket }: KeyDetailProps): ReactElement {
   return (
     <section ref={element} className="card stack data-detail" aria-label="Selected key">
       <div className="card-header">
-        <h2 className="mono" data-long={address.key.length > 80}>{keyText(address.key)}</h2>
+        <h2 className="mono" data-long={address.key.length > 80}>
+          {keyText(address.key)}
+        </h2>
         {may('inspect', bucket.name, guardedKey(address)) && (
           <Link className="button small" href={keyLink('key', address)}>
             <KeyRound aria-hidden size={14} />
