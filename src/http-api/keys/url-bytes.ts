@@ -12,7 +12,8 @@ export const encodings = ['base64', 'hex'] as const;
 export type Encoding = (typeof encodings)[number];
 
 /** Matches base64 and base64url, with or without padding. */
-export const base64Pattern: RegExp = /^(?:[A-Za-z0-9+/_-]{4})*(?:[A-Za-z0-9+/_-]{2}(?:==)?|[A-Za-z0-9+/_-]{3}=?)?$/;
+export const base64Pattern: RegExp =
+  /^(?:[A-Za-z0-9+/_-]{4})*(?:[A-Za-z0-9+/_-]{2}(?:==)?|[A-Za-z0-9+/_-]{3}=?)?$/;
 
 /** Node.js presents the unescaped bytes of a URL or a header as one character each, so they need no conversion. */
 export function percentDecode(text: string, field: string): string {
