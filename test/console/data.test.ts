@@ -25,8 +25,9 @@ beforeAll(async () => {
   [cluster, browser] = await Promise.all([RealCluster.start({ nodes: 1, flags }), launchBrowser()]);
   node = cluster.nodes[0] as RealNode;
   origin = `http://127.0.0.1:${node.ports.http}`;
-  const settings = { conflict_policy: 'linearizable' };
-  await createClient(ClusterServiceDefinition, node.channel).createBucket({ name: 'seats', settings });
+  const buckets = createClient(ClusterServiceDefinition, node.channel);
+  await buckets.createBucket({ name: 'seats', settings: { conflict_policy: 'linearizable' } });
+  await buckets.createBucket({ name: 'cache', settings: { conflict_policy: 'last-write-wins' } });
   tab = await openTab(browser, 'about:blank');
   page = tab.page;
 });
@@ -204,6 +205,28 @@ test('a linearizable bucket rejects a stale edit until the user accepts the newe
   await submit('Save');
   expect(await read('12a', 'seats')).toBe('carla');
 });
+
+test.for(['seats', 'cache'])(
+  'creates a key in %s, shortens its TTL, edits it and deletes it',
+  async (bucket) => {
+    await open({ bucket, prefix: 'short' });
+    await button('New key').click();
+    await field('TTL').fill('9h');
+    await submit('Create');
+    await button('Set TTL').click();
+    await field('TTL').fill('3h');
+    await submit('Save');
+    await detail().getByText('3 h left').waitFor();
+    await button('Edit').click();
+    await field('Value').fill('edited');
+    await submit('Save');
+    await detail().locator('pre').getByText('edited').waitFor();
+    expect(await detail().getByText('3 h left').count()).toBe(1);
+    await button('Delete').click();
+    await submit('Delete');
+    expect((await fetch(url('short', bucket))).status).toBe(404);
+  },
+);
 
 test('changes counters, flags, sets and fields', async () => {
   const fields = {
