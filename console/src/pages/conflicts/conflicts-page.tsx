@@ -10,7 +10,8 @@ import { Button } from '../../ui/button.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Denied, Empty, Loaded } from '../../ui/states.tsx';
-import { keyOfQuery, permissionKey } from '../key/linked-key.ts';
+import { guardedKey } from '../data/address.ts';
+import { keyOfQuery } from '../key/linked-key.ts';
 import { ConflictList } from './conflict-list.tsx';
 import './conflicts.css';
 import { NoConflicts } from './no-conflicts.tsx';
@@ -108,7 +109,7 @@ function Conflicts({ bucket, prefix, selected }: ConflictsProps): ReactElement {
             siblings, and then keep one or merge them.
           </Empty>
         </div>
-      ) : may('read', bucket, permissionKey(selected)) ? (
+      ) : may('read', bucket, guardedKey(selected)) ? (
         <Resolver key={keyLink('conflicts', selected)} target={selected} onRead={onRead} />
       ) : (
         <Denied requires="the read permission on this key" />

@@ -5,7 +5,10 @@ import type { Sibling } from './merges.ts';
 
 /** Compares two of the siblings. There must be at least two. */
 export function DifferencesCard({ siblings }: { readonly siblings: readonly Sibling[] }): ReactElement {
-  const [[firstIndex, secondIndex], setPair] = useState<[number, number]>([0, 1]);
+  const [[firstIndex, secondIndex], setPair] = useState((): [number, number] => {
+    const [a, b] = siblings.flatMap(({ value }, index) => (value === undefined ? [] : [index]));
+    return a === undefined || b === undefined ? [0, 1] : [a, b];
+  });
   const [first, second] = [siblings[firstIndex] as Sibling, siblings[secondIndex] as Sibling];
   const { rows, note } = useMemo(() => differencesOf(first, second), [first, second]);
   const deleted = [first, second].find(({ value }) => value === undefined);
@@ -20,7 +23,7 @@ export function DifferencesCard({ siblings }: { readonly siblings: readonly Sibl
       title="Differences"
       description={
         deleted === undefined
-          ? 'A numbered line appears only in that sibling.'
+          ? 'A highlighted line appears only in the sibling whose number it shows.'
           : `Sibling ${deleted.number} has no value, because it was deleted or has expired.`
       }
       actions={

@@ -1,12 +1,15 @@
 /** Confirms a resolution, and writes it with the context of the siblings that the user saw. */
 
-import { type ReactElement, useState } from 'react';
+import type { ReactElement } from 'react';
 import { keyValue } from '../../api/clients.ts';
 import type { Value } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
+import { utf8Of } from '../../text/bytes.ts';
 import { plural, sizeText } from '../../text/format.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
-import { keyLabel, keyMessage } from '../key/linked-key.ts';
+import { keyMessage } from '../data/address.ts';
+import type { Attempts, Write } from '../data/attempts.ts';
+import { keyLabel } from '../key/linked-key.ts';
 import { previewOf, timeText } from '../key/versions.ts';
 import { expiryOf, type Sibling, valuesOf } from './merges.ts';
 
@@ -22,25 +25,30 @@ interface ResolveProps {
   readonly siblings: readonly Sibling[];
   readonly context: Uint8Array;
   readonly resolution: Resolution;
+  /** It outlives the dialog, so that confirming the same resolution again reuses the request ID. */
+  readonly attempts: Attempts;
   onWritten(context: Uint8Array): void;
   onClose(): void;
 }
 
 export function ResolveDialog(props: ResolveProps): ReactElement {
-  const { target, siblings, context, resolution, onWritten, onClose } = props;
+  const { target, siblings, context, resolution, attempts, onWritten, onClose } = props;
   const { value, kept } = resolution;
-  // Submitting again after a failure reuses the ID, so the write is applied at most once.
-  const [requestId] = useState(() => crypto.getRandomValues(new Uint8Array(16)));
   const expiry = expiryOf(siblings);
-  const run = async (): Promise<void> => {
-    const causality = { case: 'context', value: context } as const;
-    const request = { key: keyMessage(target), causality, options: { requestId } };
-    const options = { timeoutMs: 30_000 };
+  const write: Write = async (options) => {
+    const request = {
+      key: keyMessage(target),
+      causality: { case: 'context', value: context } as const,
+      options,
+    };
+    const limits = { timeoutMs: 30_000 };
     const written = await (value === undefined
-      ? keyValue.delete(request, options)
-      : keyValue.put({ ...request, value, expiry }, options));
+      ? keyValue.delete(request, limits)
+      : keyValue.put({ ...request, value, expiry }, limits));
     onWritten(written.context);
+    return 'Your decision was stored.';
   };
+  const run = (): Promise<string> => attempts.run([kept?.number, value && utf8Of(value.data)], () => write);
   const discarded = siblings.filter((sibling) => sibling !== kept);
   const action =
     value === undefined ? 'Delete the key' : kept ? `Keep sibling ${kept.number}` : 'Store the merge';
@@ -56,7 +64,8 @@ export function ResolveDialog(props: ResolveProps): ReactElement {
       onClose={onClose}
     >
       <p>
-        This permanently discards {plural(discarded.length, 'sibling')} of <code>{keyLabel(target)}</code>:
+        This permanently discards {plural(discarded.length, 'sibling')} of{' '}
+        <code>{keyLabel(target).replace(/(?<=^.{120}).+/su, '…')}</code>:
       </p>
       <ul className="conflicts-discarded">
         {discarded.slice(0, 5).map(({ number, version }) => (
@@ -68,8 +77,8 @@ export function ResolveDialog(props: ResolveProps): ReactElement {
       </ul>
       {value !== undefined && (
         <p>
-          The new value {value.data.length === 0 ? 'is empty' : `has ${sizeText(value.data.length)}`} and
-          keeps the content type and metadata of sibling {source?.number}.{' '}
+          The new value ({value.data.length === 0 ? 'empty' : sizeText(value.data.length)}) keeps the content
+          type and metadata of sibling {source?.number}.{' '}
           {expireTime === undefined
             ? 'It never expires.'
             : `It expires on ${timeText(expireTime)}, the latest expiration time of the siblings.`}

@@ -5,7 +5,6 @@ import { CircleCheck, RefreshCw } from 'lucide-react';
 import { type ReactElement, useEffect, useRef, useState } from 'react';
 import { Link } from 'wouter';
 import { keyValue } from '../../api/clients.ts';
-import { timeoutMs } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv_pb.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
@@ -14,7 +13,8 @@ import { Button } from '../../ui/button.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Empty, Loaded, Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
-import { keyLabel, keyMessage, permissionKey } from '../key/linked-key.ts';
+import { guardedKey, keyMessage } from '../data/address.ts';
+import { keyLabel } from '../key/linked-key.ts';
 import { Siblings } from './siblings.tsx';
 
 interface ResolverProps {
@@ -24,14 +24,14 @@ interface ResolverProps {
 
 export function Resolver({ target, onRead }: ResolverProps): ReactElement {
   const link = keyLink('conflicts', target);
-  const mayInspect = usePermissions().may('inspect', target.bucket, permissionKey(target));
+  const mayInspect = usePermissions().may('inspect', target.bucket, guardedKey(target));
   /** The context of the user's last write. */
   const [written, setWritten] = useState<Uint8Array>();
   const minContext = written ?? new Uint8Array();
   const query = useQuery({
     queryKey: ['siblings', link, hexOf(minContext)],
     queryFn: ({ signal }) =>
-      keyValue.get({ key: keyMessage(target), options: { minContext } }, { signal, timeoutMs }),
+      keyValue.get({ key: keyMessage(target), options: { minContext } }, { signal, timeoutMs: 30_000 }),
     // The siblings must not change while the user decides between them.
     staleTime: 'static',
     gcTime: 0,
@@ -49,7 +49,7 @@ export function Resolver({ target, onRead }: ResolverProps): ReactElement {
   return (
     <div className="stack">
       <div className="card-header conflicts-heading">
-        <h2 ref={heading} tabIndex={-1}>
+        <h2 ref={heading} tabIndex={-1} title={keyLabel(target)}>
           {keyLabel(target)}
         </h2>
         <div className="row">

@@ -8,7 +8,8 @@ import { Badge } from '../../ui/badge.tsx';
 import { Button } from '../../ui/button.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
-import { permissionKey } from '../key/linked-key.ts';
+import { guardedKey } from '../data/address.ts';
+import { Attempts } from '../data/attempts.ts';
 import { timeText } from '../key/versions.ts';
 import { DifferencesCard } from './differences-card.tsx';
 import { MergeEditor } from './merge-editor.tsx';
@@ -24,10 +25,11 @@ interface SiblingsProps {
 export function Siblings({ target, read, onWritten }: SiblingsProps): ReactElement {
   const siblings = useMemo(() => siblingsOf(read.versions), [read]);
   const [resolution, setResolution] = useState<Resolution>();
+  const [attempts] = useState(() => new Attempts());
   const { may } = usePermissions();
   const hasCrdt = read.versions.some(({ body }) => body.case === 'merged');
-  const mayWrite = may('write', target.bucket, permissionKey(target));
-  const mayDelete = may('delete', target.bucket, permissionKey(target));
+  const mayWrite = may('write', target.bucket, guardedKey(target));
+  const mayDelete = may('delete', target.bucket, guardedKey(target));
   const values = valuesOf(siblings);
   const hasSizes = new Set(values.map(({ value }) => value?.data.length)).size > 1;
   const [latest, largest] = [values.length > 1 && values.at(-1), hasSizes && largestOf(siblings)];
@@ -87,6 +89,7 @@ export function Siblings({ target, read, onWritten }: SiblingsProps): ReactEleme
           siblings={siblings}
           context={read.context}
           resolution={resolution}
+          attempts={attempts}
           onWritten={onWritten}
           onClose={() => setResolution(undefined)}
         />

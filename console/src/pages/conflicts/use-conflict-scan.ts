@@ -3,7 +3,7 @@ import { useEffect, useRef, useState, useSyncExternalStore } from 'react';
 import { keyValue } from '../../api/clients.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { keyOfText } from '../../text/bytes.ts';
-import { keyOfMessage } from '../key/linked-key.ts';
+import { keyLabel, keyOfMessage } from '../key/linked-key.ts';
 
 interface ScanState {
   readonly keys: readonly LinkedKey[];
@@ -40,7 +40,11 @@ export function useConflictScan(bucket: string, prefix: string): ConflictScan {
         isDone = page.done;
         const found = page.rows.flatMap(({ key }) => (key === undefined ? [] : [keyOfMessage(bucket, key)]));
         const fraction = page.progress?.fraction ?? 0;
-        setState((last) => ({ ...last, fraction, keys: [...last.keys, ...found] }));
+        setState((last) => ({
+          ...last,
+          fraction,
+          keys: found.length === 0 ? last.keys : sorted([...last.keys, ...found]),
+        }));
       }
       return { status: isDone ? 'done' : 'stopped' };
     };
@@ -55,4 +59,10 @@ export function useConflictScan(bucket: string, prefix: string): ConflictScan {
     stop: () => setState((last) => ({ ...last, status: 'stopped' })),
     resume: () => setState((last) => ({ ...last, status: 'running' })),
   };
+}
+
+/** A scan returns keys in no particular order. */
+function sorted(keys: readonly LinkedKey[]): LinkedKey[] {
+  const labeled = keys.map((key) => ({ key, label: keyLabel(key) }));
+  return labeled.sort((a, b) => a.label.localeCompare(b.label)).map(({ key }) => key);
 }

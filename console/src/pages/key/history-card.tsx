@@ -1,6 +1,6 @@
 /** Draws which write superseded which, and says the same in words. */
 
-import { type ReactElement, useEffect, useMemo, useRef } from 'react';
+import { type ReactElement, useMemo } from 'react';
 import { ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { listText, plural } from '../../text/format.ts';
 import { Badge } from '../../ui/badge.tsx';
@@ -104,17 +104,12 @@ interface GraphProps {
 
 function Graph({ history, names }: GraphProps): ReactElement {
   const { width, height, boxes, edges } = useMemo(() => layoutOf(history), [history]);
-  const canvas = useRef<HTMLDivElement>(null);
-  // The current versions are on the right, so follow that end as the graph grows.
-  useEffect(() => {
-    canvas.current?.parentElement?.scrollTo({ left: width });
-  }, [width]);
   const current = history.filter(({ status }) => status === 'current').length;
   const label = `A graph of the writes that lead to ${plural(current, 'current version')}. The same history follows as text.`;
   return (
     <div className="key-graph">
       <ScrollArea label="History graph">
-        <div ref={canvas} role="img" aria-label={label} style={{ width, height }}>
+        <div role="img" aria-label={label} style={{ width, height }}>
           <svg width={width} height={height} aria-hidden="true">
             <marker id="key-arrow" markerWidth="6" markerHeight="6" refX="5" refY="3" orient="auto">
               <polygon points="0,0 6,3 0,6" />

@@ -5,7 +5,6 @@ import { KeyRound, Search } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
 import { Link, useLocation } from 'wouter';
 import { keyValue } from '../../api/clients.ts';
-import { timeoutMs } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
@@ -105,7 +104,7 @@ function SampleKeys({
       const keys: LinkedKey[] = [];
       for await (const { rows } of keyValue.scan(
         { range: { bucket, prefix }, limit: 8n },
-        { signal, timeoutMs },
+        { signal, timeoutMs: 30_000 },
       )) {
         for (const { key } of rows) if (key !== undefined) keys.push(keyOfMessage(bucket, key));
       }

@@ -9,8 +9,9 @@ import { Page } from '../../ui/page.tsx';
 import { Denied, Loaded } from '../../ui/states.tsx';
 import { HistoryCard } from './history-card.tsx';
 import './key.css';
+import { guardedKey } from '../data/address.ts';
 import { KeyLookup, NoKeyChosen } from './key-lookup.tsx';
-import { keyOfQuery, permissionKey } from './linked-key.ts';
+import { keyOfQuery } from './linked-key.ts';
 import { PlacementCard } from './placement-card.tsx';
 import { ReplicasCard } from './replicas-card.tsx';
 import { SummaryCard } from './summary-card.tsx';
@@ -25,7 +26,7 @@ export function KeyPage(): ReactElement {
   const target = keyOfQuery(bucket, query);
   const content = (): ReactElement => {
     if (target === undefined) return <NoKeyChosen bucket={bucket} />;
-    if (!may('inspect', bucket, permissionKey(target)))
+    if (!may('inspect', bucket, guardedKey(target)))
       return <Denied requires="the inspect permission on this key" />;
     return <InspectedKey key={keyLink('key', target)} target={target} />;
   };
@@ -38,7 +39,7 @@ export function KeyPage(): ReactElement {
 }
 
 function InspectedKey({ target }: { readonly target: LinkedKey }): ReactElement {
-  const mayRead = usePermissions().may('read', target.bucket, permissionKey(target));
+  const mayRead = usePermissions().may('read', target.bucket, guardedKey(target));
   const bucket = useBuckets().data?.find(({ name }) => name === target.bucket);
   const isLinearizable = bucket?.conflictPolicy === ConflictPolicy.LINEARIZABLE;
   return (

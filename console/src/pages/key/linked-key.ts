@@ -1,7 +1,6 @@
-/** Converts between the key in a URL and the key in a request. */
+/** Reads keys from URLs and responses, and labels them. */
 
-import type { MessageInitShape } from '@bufbuild/protobuf';
-import type { Key, KeySchema } from '../../gen/kindred/v1/types_pb.ts';
+import type { Key } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
 
@@ -12,15 +11,6 @@ export function keyOfQuery(bucket: string, query: URLSearchParams): LinkedKey | 
 
 export function keyOfMessage(bucket: string, { key, group, groupKey }: Key): LinkedKey {
   return group?.length && groupKey !== undefined ? { bucket, group, key: groupKey } : { bucket, key };
-}
-
-export function keyMessage({ bucket, key, group }: LinkedKey): MessageInitShape<typeof KeySchema> {
-  return group === undefined ? { bucket, key } : { bucket, group, groupKey: key };
-}
-
-/** Returns the key to check permissions on. A key in a group requires a permission on the whole bucket. */
-export function permissionKey({ key, group }: LinkedKey): Uint8Array | undefined {
-  return group === undefined ? key : undefined;
 }
 
 export function keyLabel({ key, group }: LinkedKey): string {

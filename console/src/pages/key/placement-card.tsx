@@ -14,7 +14,7 @@ import { Card } from '../../ui/page.tsx';
 import { Ring } from '../../ui/ring.tsx';
 import { partitionOf } from '../../ui/ring-slices.ts';
 import { Loaded } from '../../ui/states.tsx';
-import { keyMessage } from './linked-key.ts';
+import { keyMessage } from '../data/address.ts';
 
 export function PlacementCard({ target }: { readonly target: LinkedKey }): ReactElement {
   const placement = usePlacement(target.bucket);
@@ -23,11 +23,11 @@ export function PlacementCard({ target }: { readonly target: LinkedKey }): React
     queryFn: ({ signal }) => topology.locate({ key: keyMessage(target) }, { signal, timeoutMs }),
     refetchInterval: 2000,
   });
-  const subject = target.group === undefined ? 'key' : "key's group";
+  const subject = target.group === undefined ? 'key' : 'group';
   return (
     <Card
       title="Position on the ring"
-      description={`The hash of the ${subject} selects a partition, and the partition determines the replicas.`}
+      description={`The ${subject}'s hash selects a partition, which determines the replicas.`}
     >
       <Loaded query={location}>
         {(located) => (

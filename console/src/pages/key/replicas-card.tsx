@@ -5,7 +5,6 @@ import { RefreshCw } from 'lucide-react';
 import type { ReactElement } from 'react';
 import { keyValue } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
-import { timeoutMs } from '../../api/queries.ts';
 import type { ReplicaView } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { ConsistencyLevel, type ReadReport, type Version } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
@@ -16,9 +15,9 @@ import { NodeName } from '../../ui/node.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
+import { keyMessage } from '../data/address.ts';
 import { clockText, dotText } from './clocks.ts';
 import { type Inspection, idOf, type ReplicaStatus, statusOf } from './inspection.ts';
-import { keyMessage } from './linked-key.ts';
 import { previewOf, timeText } from './versions.ts';
 
 interface ReplicasProps {
@@ -32,7 +31,7 @@ export function ReplicasCard({ target, inspection, mayRead, isLinearizable }: Re
   const strength = { case: 'consistency', value: ConsistencyLevel.ALL } as const;
   const read = useMutation({
     mutationFn: () =>
-      keyValue.get({ key: keyMessage(target), options: { strength, omitData: true } }, { timeoutMs }),
+      keyValue.get({ key: keyMessage(target), options: { strength, omitData: true } }, { timeoutMs: 30_000 }),
   });
   return (
     <Card

@@ -8,7 +8,8 @@ import { ConsistencyLevelSchema, type Version } from '../../gen/kindred/v1/types
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { plural } from '../../text/format.ts';
 import { Card } from '../../ui/page.tsx';
-import { type Inspection, statusOf } from './inspection.ts';
+import { type Inspection, idOf, statusOf } from './inspection.ts';
+import { previewOf } from './versions.ts';
 
 interface SummaryProps {
   readonly target: LinkedKey;
@@ -20,11 +21,11 @@ interface SummaryProps {
 export function SummaryCard({
   target,
   bucket,
-  inspection: { response },
+  inspection: { response, hasData },
   mayRead,
 }: SummaryProps): ReactElement {
   const { merged, explanation, replicas } = response;
-  const hasSiblings = merged.length > 1 && merged.some(({ body }) => body.case === 'value');
+  const hasValue = merged.some(({ body }) => body.case === 'value');
   const differs = replicas.some((view) => ['stale', 'missing'].includes(statusOf(view, response)));
   const [verdict, ...details] = explanation.split(/(?<=\.) /);
   return (
@@ -33,6 +34,14 @@ export function SummaryCard({
         <strong>{verdict}</strong>
         <p>{details.join(' ')}</p>
       </div>
+      {hasData && hasValue && (
+        <ul className="row mono key-values" aria-label="Current versions">
+          {merged.slice(0, 4).map((version) => (
+            <li key={idOf(version)}>{previewOf(version)}</li>
+          ))}
+          {merged.length > 4 && <li>and {merged.length - 4} more</li>}
+        </ul>
+      )}
       <p className="muted">{ruleText(merged, bucket?.conflictPolicy)}</p>
       {differs && bucket !== undefined && bucket.conflictPolicy !== ConflictPolicy.LINEARIZABLE && (
         <p className="muted">
@@ -43,7 +52,7 @@ export function SummaryCard({
       )}
       {mayRead && (
         <div className="row">
-          {hasSiblings && (
+          {hasValue && merged.length > 1 && (
             <Link className="button primary" href={keyLink('conflicts', target)}>
               <GitMerge aria-hidden size={16} />
               Resolve the conflict

@@ -2,8 +2,8 @@ import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import { diagnostics } from '../../api/clients.ts';
 import { timeoutMs } from '../../api/queries.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
+import { keyMessage } from '../data/address.ts';
 import { fingerprintOf, type Inspection, inspectionOf } from './inspection.ts';
-import { keyMessage } from './linked-key.ts';
 
 /** The limit on the size of all replicas' records together, above which the values are not fetched. */
 const shownBytesMax = 16 * 1024 * 1024;
