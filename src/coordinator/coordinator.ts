@@ -39,7 +39,8 @@ import {
   type WritePlan,
 } from './replicated-write.ts';
 import { SharedReads } from './shared-reads.ts';
-import { tracedClients, tracedHints, tracedMetrics, tracedReplica } from './traced-parts.ts';
+import { tracedClients } from './traced-clients.ts';
+import { tracedHints, tracedMetrics, tracedReplica } from './traced-parts.ts';
 
 export interface CoordinatorDependencies
   extends Omit<ReadRepairDependencies, 'lists'>,

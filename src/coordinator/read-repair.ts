@@ -19,7 +19,7 @@ import type { WriteOperation } from './operation.ts';
 import { type ReadAttempt, ReadRun, type ReadRunOptions, type ReadRunResult } from './read-run.ts';
 import { RepairBacklog } from './repair-backlog.ts';
 import type { CoordinatorParts } from './replica-client.ts';
-import { tracedClients } from './traced-parts.ts';
+import { tracedClients } from './traced-clients.ts';
 
 export interface ReadRepairDependencies extends CoordinatorParts {
   /** Rate-limits background repairs. */
