@@ -50,7 +50,7 @@ export function BucketsCard(): ReactElement {
                   <th>Durability</th>
                   <th className="number">TTL</th>
                   <th className="number">Value limit</th>
-                  <th>
+                  <th className="cluster-actions">
                     <span className="visually-hidden">Actions</span>
                   </th>
                 </tr>
