@@ -252,7 +252,7 @@ test('changes counters, flags, sets and fields', async () => {
   await button('Add a field').click();
   await field('Type').selectOption('Register');
   await field('Field name').fill('title');
-  await field('New value').fill('Home');
+  await field('New value').fill('News');
   expect(await tab.violations()).toEqual([]);
   await submit('Apply');
   expect(JSON.parse(await read('stats'))).toEqual({
@@ -260,7 +260,7 @@ test('changes counters, flags, sets and fields', async () => {
       views: { count: '42' },
       open: { flag: false },
       tags: { set: ['new'] },
-      title: { assign: 'Home' },
+      title: { assign: 'News' },
     },
   });
 });
@@ -291,7 +291,7 @@ test.for([
 });
 
 test('the copied curl command reads a key with quotes, dots and percent signs', async () => {
-  const key = `odd/../it's "$HOME" %41?#é`;
+  const key = `odd/../it's "$PATH" %41?#é`;
   await write(url(key), 'found it');
   await page.context().grantPermissions(['clipboard-read', 'clipboard-write']);
   await open({ key });
