@@ -113,8 +113,8 @@ function saveProjectFiles(): string {
 /** Replaces the default ports that the pages use with the test cluster's ports. */
 function toCluster(text: string): string {
   return text.replaceAll(
-    /127\.0\.0\.1:74(\d\d)\b/g,
-    (_, last: string) => `127.0.0.1:${portBase + Number(last)}`,
+    /(127\.0\.0\.1|localhost):(7[46]\d\d)\b/g,
+    (_, host: string, port: string) => `${host}:${portBase + Number(port) - 7400}`,
   );
 }
 
