@@ -7,7 +7,7 @@ export interface TraceContext {
 /** The headers of a trace context. They have the same names as the fields of a pipeline operation. */
 export type TraceHeaders = { readonly traceparent: string; readonly tracestate?: string };
 
-/** gRPC rejects other characters in a header, and the W3C format doesn't require longer values to be passed on. */
+/** gRPC rejects other characters in a header, and the W3C format doesn't require longer values to be forwarded. */
 const HEADER = /^[ -~]{1,512}$/;
 
 /** Drops the values that can't be sent, so that a malformed context from an upstream caller can't fail a call. */

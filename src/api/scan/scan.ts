@@ -101,8 +101,8 @@ function rowIf(
   found: FoundKey<GetResponse>,
   rowOf: (found: FoundKey<GetResponse>) => ScannedRow,
 ): ScannedRow {
-  if (isWanted instanceof Promise) return isWanted.then((wanted) => rowIf(wanted, found, rowOf));
-  return isWanted ? rowOf(found) : undefined;
+  if (typeof isWanted !== 'boolean') return isWanted.then((wanted) => rowIf(wanted, found, rowOf));
+  return isWanted === true ? rowOf(found) : undefined;
 }
 
 function rowFor(
