@@ -109,7 +109,7 @@ interface Run {
 
 export class HintReplay implements BackgroundService {
   /** The number of hints that have been replayed to each target since startup. */
-  readonly deliveredTo = new Map<NodeId, number>();
+  readonly deliveredTo: Map<NodeId, number> = new Map();
   readonly #deps: HintReplayDependencies;
   readonly #options: HintReplayOptions;
   readonly #running = new Set<NodeId>();

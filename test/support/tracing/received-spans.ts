@@ -108,6 +108,8 @@ export async function startJsonReceiver(hangs = false): Promise<JsonReceiver> {
       () => response.destroy(),
     );
   }).listen(0, '127.0.0.1');
+  // Closing an idle connection could race with the next export, whose spans would be lost.
+  server.keepAliveTimeout = 0;
   await once(server, 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   return { url, spans, headers, [Symbol.dispose]: () => server.close().closeAllConnections() };
