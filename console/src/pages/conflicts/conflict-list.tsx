@@ -4,12 +4,12 @@ import { Check, Pause, Play } from 'lucide-react';
 import type { ReactElement } from 'react';
 import { Link } from 'wouter';
 import { failureOf } from '../../api/failure.ts';
+import { keyLabel } from '../../api/keys.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { plural } from '../../text/format.ts';
 import { Button } from '../../ui/button.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
-import { keyLabel } from '../key/linked-key.ts';
 import type { ConflictScan } from './use-conflict-scan.ts';
 
 interface ListProps {

@@ -1,6 +1,7 @@
 import { GitMerge, Search } from 'lucide-react';
 import { type ReactElement, useCallback, useEffect, useState } from 'react';
 import { useSearchParams } from 'wouter';
+import { guardedKey, keyOfQuery } from '../../api/keys.ts';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
@@ -10,8 +11,6 @@ import { Button } from '../../ui/button.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Denied, Empty, Loaded } from '../../ui/states.tsx';
-import { guardedKey } from '../data/address.ts';
-import { keyOfQuery } from '../key/linked-key.ts';
 import { ConflictList } from './conflict-list.tsx';
 import './conflicts.css';
 import { NoConflicts } from './no-conflicts.tsx';

@@ -5,7 +5,7 @@ import type { PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
 import type { Value, Version } from '../../gen/kindred/v1/types_pb.ts';
 import { bytesOf } from '../../text/bytes.ts';
 import { jsonProblem, prettyJson } from '../../text/values.ts';
-import { microsOf, textOf } from '../key/versions.ts';
+import { microsOf, textOf } from '../../text/versions.ts';
 
 export interface Sibling {
   /** The position in the response, starting at 1, as `kindred resolve --choose` counts. */

@@ -1,16 +1,15 @@
 /** Confirms a resolution, and writes it with the context of the siblings that the user saw. */
 
 import type { ReactElement } from 'react';
+import type { Attempts, Write } from '../../api/attempts.ts';
 import { keyValue } from '../../api/clients.ts';
+import { keyLabel, keyMessage } from '../../api/keys.ts';
 import type { Value } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { utf8Of } from '../../text/bytes.ts';
 import { plural, sizeText } from '../../text/format.ts';
+import { previewOf, timeText } from '../../text/versions.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
-import { keyMessage } from '../data/address.ts';
-import type { Attempts, Write } from '../data/attempts.ts';
-import { keyLabel } from '../key/linked-key.ts';
-import { previewOf, timeText } from '../key/versions.ts';
 import { expiryOf, type Sibling, valuesOf } from './merges.ts';
 
 export interface Resolution {

@@ -5,6 +5,7 @@ import { CircleCheck, RefreshCw } from 'lucide-react';
 import { type ReactElement, useEffect, useRef, useState } from 'react';
 import { Link } from 'wouter';
 import { keyValue } from '../../api/clients.ts';
+import { guardedKey, keyLabel, keyMessage } from '../../api/keys.ts';
 import { usePermissions } from '../../api/session.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv_pb.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
@@ -13,8 +14,6 @@ import { Button } from '../../ui/button.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Empty, Loaded, Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
-import { guardedKey, keyMessage } from '../data/address.ts';
-import { keyLabel } from '../key/linked-key.ts';
 import { Siblings } from './siblings.tsx';
 
 interface ResolverProps {

@@ -1,16 +1,16 @@
 /** The siblings from one read, and the ways to resolve them. */
 
 import { type ReactElement, useMemo, useState } from 'react';
+import { Attempts } from '../../api/attempts.ts';
+import { guardedKey } from '../../api/keys.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
+import { timeText } from '../../text/versions.ts';
 import { Badge } from '../../ui/badge.tsx';
 import { Button } from '../../ui/button.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
-import { guardedKey } from '../data/address.ts';
-import { Attempts } from '../data/attempts.ts';
-import { timeText } from '../key/versions.ts';
 import { DifferencesCard } from './differences-card.tsx';
 import { MergeEditor } from './merge-editor.tsx';
 import { largestOf, siblingsOf, valuesOf } from './merges.ts';

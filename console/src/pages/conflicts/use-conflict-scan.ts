@@ -1,9 +1,9 @@
 import { focusManager } from '@tanstack/react-query';
 import { useEffect, useRef, useState, useSyncExternalStore } from 'react';
 import { keyValue } from '../../api/clients.ts';
+import { keyLabel, keyOfMessage } from '../../api/keys.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { keyOfText } from '../../text/bytes.ts';
-import { keyLabel, keyOfMessage } from '../key/linked-key.ts';
 
 interface ScanState {
   readonly keys: readonly LinkedKey[];

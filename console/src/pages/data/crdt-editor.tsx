@@ -3,13 +3,13 @@
 import { useMutation } from '@tanstack/react-query';
 import { Minus, Pencil, Plus, Trash2 } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
+import { Attempts } from '../../api/attempts.ts';
 import type { MergedValue } from '../../gen/kindred/v1/types_pb.ts';
 import { keyText } from '../../text/bytes.ts';
 import { Button, IconButton } from '../../ui/button.tsx';
 import { type CrdtControls, CrdtTree, type CrdtType, crdtTypeNames } from '../../ui/crdt-tree.tsx';
 import { Field } from '../../ui/field.tsx';
 import { WriteFailure } from '../../ui/states.tsx';
-import { Attempts } from './attempts.ts';
 import { type ChangeDraft, type ChangeInit, changeOf } from './crdt-change.ts';
 import { type DialogEvents, WriteDialog } from './write-dialog.tsx';
 import { type Target, updateCrdt } from './writes.ts';

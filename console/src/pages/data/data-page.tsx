@@ -3,6 +3,7 @@
 import { Database, Lock, MousePointerClick, Plus } from 'lucide-react';
 import { type ReactElement, useMemo, useState } from 'react';
 import { useLocation, useSearchParams } from 'wouter';
+import { guardedKey } from '../../api/keys.ts';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
@@ -13,8 +14,8 @@ import { usePermittedBuckets } from '../../ui/bucket-select.tsx';
 import { Button } from '../../ui/button.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Denied, Empty, Loaded } from '../../ui/states.tsx';
-import { guardedKey, type Scope } from './address.ts';
 import { CreateDialog } from './create-dialog.tsx';
+import type { Scope } from './scope.ts';
 import './data.css';
 import { Filters } from './filters.tsx';
 import { KeyDetail } from './key-detail.tsx';

@@ -8,10 +8,10 @@ import { percentText, plural } from '../../text/format.ts';
 import { Badge, type Tone } from '../../ui/badge.tsx';
 import { Button, IconButton } from '../../ui/button.tsx';
 import { Empty, ErrorState, Loading } from '../../ui/states.tsx';
-import type { Scope } from './address.ts';
 import { TimeLeft } from './expiry.tsx';
 import type { KeyListing, Listing, Row } from './key-listing.ts';
 import type { LiveState } from './live-updates.ts';
+import type { Scope } from './scope.ts';
 import { useListing } from './use-listing.ts';
 
 interface KeyListProps {

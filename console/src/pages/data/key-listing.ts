@@ -11,7 +11,7 @@ import {
 import type { Key } from '../../gen/kindred/v1/types_pb.ts';
 import type { KeyChange } from '../../gen/kindred/v1/watch_pb.ts';
 import { hexOf } from '../../text/values.ts';
-import type { Scope } from './address.ts';
+import type { Scope } from './scope.ts';
 
 export interface Row {
   /** The key in hex, which sorts in byte order. */

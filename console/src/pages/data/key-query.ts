@@ -1,9 +1,9 @@
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import { keyValue } from '../../api/clients.ts';
+import { keyMessage } from '../../api/keys.ts';
 import { timeoutMs } from '../../api/queries.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv_pb.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
-import { keyMessage } from './address.ts';
 
 export function keyQueryKey(address: LinkedKey): readonly string[] {
   return ['data-key', keyLink('data', address)];

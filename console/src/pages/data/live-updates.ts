@@ -2,7 +2,7 @@
 
 import { type Client, Code, ConnectError } from '@connectrpc/connect';
 import type { KeyChange, WatchResponse, WatchService } from '../../gen/kindred/v1/watch_pb.ts';
-import type { Scope } from './address.ts';
+import type { Scope } from './scope.ts';
 
 export type LiveState = 'connecting' | 'live' | 'reconnecting' | 'throttled' | 'stopped';
 

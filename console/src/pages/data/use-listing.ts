@@ -3,10 +3,10 @@ import { useEffect, useState } from 'react';
 import { keyValue, watches } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
 import { queryClient, sessionKey } from '../../api/query-client.ts';
-import type { Scope } from './address.ts';
 import { KeyListing, type Listing } from './key-listing.ts';
 import { keyQueryKey } from './key-query.ts';
 import { type LiveState, LiveUpdates } from './live-updates.ts';
+import type { Scope } from './scope.ts';
 
 export interface LiveListing {
   readonly keys: KeyListing | undefined;

@@ -1,7 +1,7 @@
 import { type ReactElement, type ReactNode, useState } from 'react';
+import { Attempts, type Write } from '../../api/attempts.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
-import { Attempts, type Write } from './attempts.ts';
 import { ttlMsOf } from './draft.ts';
 
 export interface DialogEvents {

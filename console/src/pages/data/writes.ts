@@ -2,15 +2,15 @@
 
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { durationFromMs } from '@bufbuild/protobuf/wkt';
+import { notApplied, type Write } from '../../api/attempts.ts';
 import { keyValue } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
+import { keyMessage } from '../../api/keys.ts';
 import { timeoutMs } from '../../api/queries.ts';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { type GetResponse, GetResponse_State, type PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
 import { BlindWrite, type ValueSchema } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
-import { keyMessage } from './address.ts';
-import { notApplied, type Write } from './attempts.ts';
 import type { ChangeInit } from './crdt-change.ts';
 
 export interface Target {

@@ -2,8 +2,8 @@
 
 import type { InspectKeyResponse, ReplicaView } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import type { Version } from '../../gen/kindred/v1/types_pb.ts';
+import { microsOf, previewOf } from '../../text/versions.ts';
 import { covers, type Dot, dotId, type NodeNames, storeOf } from './clocks.ts';
-import { microsOf, previewOf } from './versions.ts';
 
 export interface SeenWrite {
   readonly dot: Dot;

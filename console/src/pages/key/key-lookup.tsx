@@ -5,6 +5,7 @@ import { KeyRound, Search } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
 import { Link, useLocation } from 'wouter';
 import { keyValue } from '../../api/clients.ts';
+import { keyLabel, keyOfMessage } from '../../api/keys.ts';
 import { usePermissions } from '../../api/session.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
@@ -12,7 +13,6 @@ import { BucketSelect } from '../../ui/bucket-select.tsx';
 import { Button } from '../../ui/button.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Empty, Loaded } from '../../ui/states.tsx';
-import { keyLabel, keyOfMessage } from './linked-key.ts';
 
 interface LookupProps {
   readonly bucket: string;

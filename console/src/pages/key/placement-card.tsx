@@ -1,6 +1,7 @@
 import { useQuery } from '@tanstack/react-query';
 import type { ReactElement } from 'react';
 import { topology } from '../../api/clients.ts';
+import { keyMessage } from '../../api/keys.ts';
 import { timeoutMs, usePlacement } from '../../api/queries.ts';
 import {
   type GetPlacementResponse,
@@ -14,7 +15,6 @@ import { Card } from '../../ui/page.tsx';
 import { Ring } from '../../ui/ring.tsx';
 import { partitionOf } from '../../ui/ring-slices.ts';
 import { Loaded } from '../../ui/states.tsx';
-import { keyMessage } from '../data/address.ts';
 
 export function PlacementCard({ target }: { readonly target: LinkedKey }): ReactElement {
   const placement = usePlacement(target.bucket);

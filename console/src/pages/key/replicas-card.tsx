@@ -5,20 +5,20 @@ import { RefreshCw } from 'lucide-react';
 import type { ReactElement } from 'react';
 import { keyValue } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
+import { keyMessage } from '../../api/keys.ts';
 import type { ReplicaView } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { ConsistencyLevel, type ReadReport, type Version } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { plural, sizeText } from '../../text/format.ts';
+import { previewOf, timeText } from '../../text/versions.ts';
 import { Badge, type Tone } from '../../ui/badge.tsx';
 import { Button } from '../../ui/button.tsx';
 import { NodeName } from '../../ui/node.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
-import { keyMessage } from '../data/address.ts';
 import { clockText, dotText } from './clocks.ts';
 import { type Inspection, idOf, type ReplicaStatus, statusOf } from './inspection.ts';
-import { previewOf, timeText } from './versions.ts';
 
 interface ReplicasProps {
   readonly target: LinkedKey;

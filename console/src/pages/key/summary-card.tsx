@@ -7,9 +7,9 @@ import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { ConsistencyLevelSchema, type Version } from '../../gen/kindred/v1/types_pb.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { plural } from '../../text/format.ts';
+import { previewOf } from '../../text/versions.ts';
 import { Card } from '../../ui/page.tsx';
 import { type Inspection, idOf, statusOf } from './inspection.ts';
-import { previewOf } from './versions.ts';
 
 interface SummaryProps {
   readonly target: LinkedKey;

@@ -1,8 +1,8 @@
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import { diagnostics } from '../../api/clients.ts';
+import { keyMessage } from '../../api/keys.ts';
 import { timeoutMs } from '../../api/queries.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
-import { keyMessage } from '../data/address.ts';
 import { fingerprintOf, type Inspection, inspectionOf } from './inspection.ts';
 
 /** The limit on the size of all replicas' records together, above which the values are not fetched. */

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { failureOf } from '../../api/failure.ts';
 import { Attempts, notApplied, type Write } from './attempts.ts';
+import { failureOf } from './failure.ts';
 
 /** Runs one attempt for each input, and fails it with the given error. */
 async function attempt(...steps: readonly (readonly [input: string, error: Error])[]) {

@@ -1,8 +1,8 @@
 /** Gives each write a request ID, and reuses it when the user retries a write whose outcome is unknown. */
 
 import { Code, ConnectError } from '@connectrpc/connect';
-import { failureOf } from '../../api/failure.ts';
-import { ErrorDetailSchema, WriteOutcome } from '../../gen/kindred/v1/types_pb.ts';
+import { ErrorDetailSchema, WriteOutcome } from '../gen/kindred/v1/types_pb.ts';
+import { failureOf } from './failure.ts';
 
 /** Sends a write, and returns a sentence that describes the result. */
 export type Write = (options: { requestId: Uint8Array; retry: boolean }) => Promise<string>;
