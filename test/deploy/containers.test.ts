@@ -1,11 +1,11 @@
 /** Tests the image and `compose.yaml` as far as possible without a container engine. */
 
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { root } from '../../tools/command.ts';
+import { root, runCommand } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
@@ -27,13 +27,27 @@ const image = imageSettings();
 const directory = mkdtempSync(join(tmpdir(), 'kindred-compose-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
+const taken = readDeployed('Dockerfile.dockerignore').match(/(?<=^!).+$/gm) ?? [];
+
 test("the Dockerfile refers to existing files and to the package's version", () => {
-  const taken = [...readDeployed('Dockerfile.dockerignore').matchAll(/^!(.+)$/gm)].map((match) => match[1]);
   expect(taken.length).toBeGreaterThan(10);
-  expect(taken.filter((path) => !existsSync(join(root, path as string)))).toEqual([]);
+  expect(taken.filter((path) => !existsSync(join(root, path)))).toEqual([]);
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   for (const service of Object.values(services)) expect(service.image).toBe(`kindred:${version}`);
   expect(readDeployed('Dockerfile')).toContain(`kindred:${version}`);
+});
+
+test('the files that the image admits are enough to build the package', { tags: 'slow' }, async () => {
+  const folder = join(directory, 'checkout');
+  // Tests that run concurrently may be rebuilding the generated files.
+  const filter = (path: string): boolean => path !== join(root, 'console/src/gen');
+  for (const path of taken) cpSync(join(root, path), join(folder, path), { recursive: true, filter });
+  symlinkSync(join(root, 'node_modules'), join(folder, 'node_modules'));
+  const { exitCode, output } = await runCommand('npm', ['pack', '--dry-run', '--loglevel=notice'], {
+    folder,
+  });
+  expect(exitCode, output).toBe(0);
+  for (const file of [' dist/main.js', ' console/dist/index.html']) expect(output).toContain(file);
 });
 
 test.each(Object.entries(services))('a node accepts the settings of %s', async (name, service) => {
