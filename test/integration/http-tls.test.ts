@@ -1,5 +1,8 @@
 /** The HTTP API is exactly as hard to reach as the client port, whatever `tls.metrics` says. */
 
+import { writeFileSync } from 'node:fs';
+import { Agent } from 'node:https';
+import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { newToken } from '../../src/cli/new-token.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
@@ -78,6 +81,44 @@ test('a caller is identified by its certificate or its token, under any name of 
     [alice, bearer, anonymous].map((caller) => call(port, 'TopologyService/GetTopology', {}, caller)),
   );
   expect(replies.map(({ status }) => status)).toEqual([200, 200, 401]);
+});
+
+test('a JWT identifies only the request that carries it', async () => {
+  const [provider, other] = [await generateKeyPair('ES256'), await generateKeyPair('ES256')];
+  const keys = `${credentials.files.ca}.jwks`;
+  writeFileSync(keys, JSON.stringify({ keys: [await exportJWK(provider.publicKey)] }));
+  const jwt = { issuer: 'https://id.example.com', audience: 'kindred', keys };
+  const port = await start({}, { access: { jwt } });
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  onTestFinished(() => agent.destroy());
+  const as = async (sub: string, { privateKey } = provider, expiry = '1h'): Promise<SendOptions> => {
+    const token = await new SignJWT({ sub, iss: jwt.issuer, aud: jwt.audience })
+      .setProtectedHeader({ alg: 'ES256' })
+      .setExpirationTime(expiry)
+      .sign(privateKey);
+    return { ...callers[1], agent, headers: { authorization: `Bearer ${token}` } };
+  };
+  const alice = await as('alice');
+  const changes = [
+    { identity: { name: 'alice', roles: ['admin'] } },
+    { identity: { name: 'bob' } },
+    { mode: 'ACCESS_MODE_ENFORCE' },
+  ];
+  expect(await call(port, 'AccessService/ChangeAccess', { changes }, alice)).toMatchObject({ status: 200 });
+  const expected: [SendOptions, number][] = [
+    [await as('bob'), 403],
+    [await as('alice', other), 401],
+    [await as('alice', provider, '1h ago'), 401],
+    [{ ...callers[1], agent }, 401],
+  ];
+  for (const [caller, status] of expected) {
+    expect(await send(port, '/v1/buckets/default/keys', await as('alice'))).toMatchObject({ status: 200 });
+    expect(await send(port, '/v1/buckets/default/keys', caller)).toMatchObject({ status });
+    expect(await send(port, '/v1/buckets/default/keys/k', { ...caller, method: 'PUT' })).toMatchObject({
+      status,
+      json: { outcome: 'not_applied' },
+    });
+  }
 });
 
 test('slow headers time out on a port that accepts TLS', { tags: 'slow' }, async () => {
