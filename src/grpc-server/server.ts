@@ -155,7 +155,7 @@ export async function startServer(
 
   return {
     port,
-    inProcess: new InProcessTransport(dependencies, byPath, options),
+    inProcess: new InProcessTransport({ ...dependencies, parts }, byPath, options),
     get requestsInFlight() {
       return admission.requests;
     },

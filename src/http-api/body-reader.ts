@@ -61,6 +61,9 @@ export class BodyReader {
         isReading = false;
         timer.cancel();
         request.off('data', add).off('end', stop);
+        // The budget covers only the upload, because the response may be a stream that stays open for hours.
+        this.#dependencies.uploads.giveBack(reserved);
+        if (this.#overdrawn === exchange) this.#overdrawn = undefined;
         if (error === undefined) resolve(buffer.subarray(0, size));
         else reject(error);
         buffer = noBytes;
@@ -100,8 +103,6 @@ export class BodyReader {
       request.on('data', add).on('end', stop);
       exchange.onceOver(() => {
         if (isReading) stop(new Rejection(400, 'the connection closed before the request body was complete'));
-        this.#dependencies.uploads.giveBack(reserved);
-        if (this.#overdrawn === exchange) this.#overdrawn = undefined;
       });
     });
   }

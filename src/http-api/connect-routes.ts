@@ -41,11 +41,7 @@ export async function serveConnect(exchange: Exchange, messageBytesMax: number):
   try {
     method = methodAt(path, protocol);
     exchange.timeoutMs = timeoutOf(request.headers, protocol);
-    const body = await exchange.body(
-      protocol.isBinary ? messageBytesMax + prefixBytes : Math.ceil(messageBytesMax * jsonGrowth),
-    );
-    message = protocol.kind === 'connect-unary' ? body : openEnvelope(body);
-    if (!protocol.isBinary) message = binaryOf(method, message);
+    message = await readMessage(exchange, method, protocol, messageBytesMax);
   } catch (error) {
     endCall(response, protocol, context.transport.rejected(path, rpcErrorOf(error, exchange)));
     return;
@@ -72,6 +68,20 @@ export async function serveConnect(exchange: Exchange, messageBytesMax: number):
   } catch (error) {
     endCall(response, protocol, rpcErrorOf(error, exchange));
   }
+}
+
+/** Returns the request in its binary form. This is a separate function so that a stream doesn't keep the JSON body in memory. */
+async function readMessage(
+  exchange: Exchange,
+  method: DescMethod,
+  { kind, isBinary }: Protocol,
+  messageBytesMax: number,
+): Promise<Buffer> {
+  const body = await exchange.body(
+    isBinary ? messageBytesMax + prefixBytes : Math.ceil(messageBytesMax * jsonGrowth),
+  );
+  const message = kind === 'connect-unary' ? body : openEnvelope(body);
+  return isBinary ? message : binaryOf(method, message);
 }
 
 function methodAt(path: string, { kind }: Protocol): DescMethod {

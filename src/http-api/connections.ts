@@ -5,7 +5,9 @@
 
 import { type Server, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
+import type { Env } from '../env/env.ts';
 import type { PresentedCredentials } from '../grpc-server/incoming-call.ts';
+import { ageGraceMs } from '../grpc-server/transports/own-connections.ts';
 import { httpConnectionsMax } from '../observe/http.ts';
 import { problemOf, Rejection } from './problem.ts';
 
@@ -15,21 +17,32 @@ export interface Connection {
   shown: PresentedCredentials;
   /** The number of requests whose responses are unfinished. It exceeds 1 only if the client pipelines requests. */
   requests: number;
+  /** An `aged` connection closes after the response to its next request. An `expired` one closes after any response. */
+  phase: 'fresh' | 'aged' | 'expired';
+}
+
+export interface ConnectionsDependencies {
+  readonly env: Pick<Env, 'timers'>;
+  /** Asks a connection's long-lived streams to finish. */
+  readonly endStreamsOf: (connection: Connection) => void;
 }
 
 export interface ConnectionsOptions {
   readonly connectionsMax: number;
+  readonly ageMs: number;
   /** How long a response may wait for a client that reads nothing. */
   readonly stalledMsMax: number;
 }
 
 export class Connections {
+  readonly #dependencies: ConnectionsDependencies;
   readonly #options: ConnectionsOptions;
   readonly #api = new Map<Socket, Connection>();
   /** The connections without a slot, oldest first. */
   readonly #others = new Set<Socket>();
 
-  constructor(options: ConnectionsOptions) {
+  constructor(dependencies: ConnectionsDependencies, options: ConnectionsOptions) {
+    this.#dependencies = dependencies;
     this.#options = options;
   }
 
@@ -54,12 +67,32 @@ export class Connections {
       this.#api.size < this.#options.connectionsMax &&
       this.#others.delete(socket)
     ) {
-      connection = { socket, shown: { authorization: undefined }, requests: 0 };
+      connection = { socket, shown: { authorization: undefined }, requests: 0, phase: 'fresh' };
       this.#api.set(socket, connection);
+      this.#limitAge(connection);
       // Without probes, a client that disappears during a silent stream would keep its slot.
       socket.setKeepAlive(true, this.#options.stalledMsMax);
     }
     return connection;
+  }
+
+  /** Follows the same schedule as the client port. A client certificate is checked only once for each connection. */
+  #limitAge(connection: Connection): void {
+    const { env, endStreamsOf } = this.#dependencies;
+    const { ageMs } = this.#options;
+    const timers = [
+      env.timers.after(ageMs, () => {
+        connection.phase = 'aged';
+      }),
+      env.timers.after(ageMs + ageGraceMs / 2, () => {
+        connection.phase = 'expired';
+        endStreamsOf(connection);
+      }),
+      env.timers.after(ageMs + ageGraceMs, () => connection.socket.destroy()),
+    ];
+    connection.socket.once('close', () => {
+      for (const timer of timers) timer.cancel();
+    });
   }
 
   #isBusy(socket: Socket): boolean {

@@ -61,10 +61,10 @@ export class HttpApi implements HttpApplication {
       hosts: () => [...dependencies.ownNames(), ...http.allowedHosts],
       origins: http.allowedOrigins,
     });
-    this.#connections = new Connections({
-      connectionsMax: http.connectionsMax,
-      stalledMsMax,
-    });
+    this.#connections = new Connections(
+      { env: this.#env, endStreamsOf: (connection) => this.#context.transport.endStreamsOf(connection) },
+      { connectionsMax: http.connectionsMax, ageMs: limits.connectionAgeMs, stalledMsMax },
+    );
     this.#console = http.console ? new ConsoleFiles() : undefined;
     const bodies = new BodyReader(dependencies, { ...limits, bodyMsMax: http.bodyMsMax });
     this.#context = { env: this.#env, bodies, transport: startingTransport(dependencies) };
@@ -149,12 +149,13 @@ export class HttpApi implements HttpApplication {
   }
 
   #dispatch(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
-    if (this.#isDraining) response.shouldKeepAlive = false;
+    if (this.#isDraining || connection.phase !== 'fresh') response.shouldKeepAlive = false;
     const exchange = new Exchange(this.#context, connection, request, response);
     this.#exchanges++;
     response.on('close', () => {
       connection.requests--;
       exchange.finish();
+      if (connection.phase === 'expired' && connection.requests === 0) connection.socket.end();
       if (--this.#exchanges === 0) this.#onIdle?.();
     });
     this.#route(exchange)?.catch((error: unknown) => sendProblem(response, rpcErrorOf(error, exchange)));
@@ -183,6 +184,8 @@ function startingTransport({ readiness, log }: HttpApiDependencies): ExchangeCon
     stream: () => {
       throw starting();
     },
+    endStreamsOf: () => undefined,
+    hold: () => undefined,
     rejected: (_path, error) => error,
     reportIncident: (error) => {
       const incident = 'http-startup';

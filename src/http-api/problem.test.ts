@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import type { Failure } from '../core/coordinator/failure.ts';
+import { ErrorDetail } from '../gen/kindred/v1/types.ts';
 import { RpcError } from '../grpc-server/rpc-error.ts';
 import { grpcStatusOf, itemStatusOf } from '../grpc-server/status.ts';
 import { type Problem, problemOf } from './problem.ts';
@@ -26,7 +27,7 @@ test.for<[Failure, number, string]>([
 ])('%o has the status %i and the outcome %s', ([failure, status, outcome]) => {
   expect(problemOfWrite(failure)).toMatchObject({
     status,
-    document: { status, outcome, safe_to_retry: outcome !== 'unknown' },
+    document: { status, outcome, safeToRetry: outcome !== 'unknown' },
   });
 });
 
@@ -38,7 +39,7 @@ test('an overloaded node says when to retry', () => {
       type: 'urn:kindred:error:node-overloaded',
       title: 'Node overloaded',
       reason: 'NODE_OVERLOADED',
-      retry_after_ms: 1500,
+      retryAfterMs: 1500,
     },
   });
 });
@@ -48,7 +49,12 @@ test('without a detail, the outcome of a write is unknown', () => {
   expect(problemOf(error, 'PUT').document).toMatchObject({
     status: 500,
     outcome: 'unknown',
-    safe_to_retry: false,
+    safeToRetry: false,
   });
-  expect(problemOf(error, 'GET').document).toMatchObject({ outcome: undefined, safe_to_retry: true });
+  expect(problemOf(error, 'GET').document).toMatchObject({ outcome: undefined, safeToRetry: true });
+});
+
+test('a detail that states no outcome does not mean that the write was not applied', () => {
+  const error = new RpcError(13, 'internal error', ErrorDetail.create({}));
+  expect(problemOf(error, 'PUT').document.outcome).toBe('unknown');
 });

@@ -21,8 +21,8 @@ export interface ProblemDocument {
   readonly reason: string | undefined;
   /** The outcome of a write. Reads have none. */
   readonly outcome: 'not_applied' | 'unknown' | undefined;
-  readonly safe_to_retry: boolean;
-  readonly retry_after_ms: number | undefined;
+  readonly safeToRetry: boolean;
+  readonly retryAfterMs: number | undefined;
   readonly field: string | undefined;
 }
 
@@ -114,7 +114,6 @@ export function problemOf(
 ): Problem {
   const { code, message, detail } = error;
   const isWrite = method !== 'GET' && method !== 'HEAD' && method !== 'OPTIONS';
-  const isKnown = detail !== undefined && detail.writeOutcome !== WriteOutcome.WRITE_OUTCOME_UNKNOWN;
   const reason = reasonText(detail?.reason ?? ErrorReason.ERROR_REASON_UNSPECIFIED) || undefined;
   const name = reason?.toLowerCase();
   const delay = detail?.retryAfter;
@@ -124,7 +123,7 @@ export function problemOf(
     headers['Retry-After'] = String(Math.max(1, Math.ceil((retryAfterMs ?? 0) / 1000)));
   }
   if (httpStatus === 401) headers['WWW-Authenticate'] = 'Bearer realm="kindred"';
-  const outcome = isKnown ? 'not_applied' : 'unknown';
+  const outcome = detail?.writeOutcome === WriteOutcome.WRITE_OUTCOME_NOT_APPLIED ? 'not_applied' : 'unknown';
   const document: ProblemDocument = {
     type: name === undefined ? 'about:blank' : `urn:kindred:error:${name.replaceAll('_', '-')}`,
     title:
@@ -136,8 +135,8 @@ export function problemOf(
     code: codeText(code),
     reason,
     outcome: isWrite ? outcome : undefined,
-    safe_to_retry: detail?.safeToRetry ?? !isWrite,
-    retry_after_ms: retryAfterMs,
+    safeToRetry: detail?.safeToRetry ?? !isWrite,
+    retryAfterMs,
     field: detail?.field || undefined,
   };
   return { status: httpStatus, headers, document };

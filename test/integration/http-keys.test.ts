@@ -338,6 +338,14 @@ describe('lists', () => {
     ]);
   });
 
+  test('a search for conflicts returns an empty page only after a second', async () => {
+    for (const value of ['a', 'b']) await send('PUT', 'listed/split?blind=add-sibling', value);
+    const startMs = performance.now();
+    const found = await pages('conflicts=true');
+    expect(found.length).toBeLessThanOrEqual(1 + (performance.now() - startMs) / 1000);
+    expect(found.flat()).toEqual([{ key: 'split' }]);
+  });
+
   test('large values end a page early', async () => {
     for (let key = 0; key < 4; key++) await send('PUT', `listed/large${key}`, 'x'.repeat(600_000));
     const found = await pages('prefix=large&values=true');

@@ -34,8 +34,8 @@ beforeAll(async () => {
 });
 afterAll(() => cluster.stop());
 
-async function portOf(http: object): Promise<number> {
-  const own = await startLocalNodes(1, { http, timeouts });
+async function portOf(http: object, limits: object = {}): Promise<number> {
+  const own = await startLocalNodes(1, { http, timeouts, limits });
   onTestFinished(() => own.stop());
   return own.nodes[0]?.node.addresses.http as number;
 }
@@ -95,6 +95,15 @@ describe('foreign pages', () => {
     expect(await get(headers)).toMatchObject({ status: 200 });
   });
 
+  test('a value cannot be embedded by a page whose browser sends no Sec-Fetch-Site', async () => {
+    const path = '/v1/buckets/default/keys/script';
+    await send(port, path, { method: 'PUT', headers: { 'content-type': 'text/javascript' }, body: 'a = 1' });
+    expect(await send(port, path)).toMatchObject({
+      text: 'a = 1',
+      headers: { 'cross-origin-resource-policy': 'same-origin' },
+    });
+  });
+
   test('only a listed origin gets CORS headers', async () => {
     const asked = {
       'access-control-request-method': 'PUT',
@@ -139,6 +148,14 @@ describe('requests', () => {
   test('JSON is subject to the message limit after conversion', async () => {
     const value = { data: Buffer.alloc(5 * mib).toString('base64') };
     expect((await call(port, 'KeyValueService/Put', { value })).text).toContain('limits.message_bytes_max');
+  });
+
+  test('megabytes of base64 in a PATCH are reported as too large', async () => {
+    const body = JSON.stringify({ assign: { base64: 'A'.repeat(5_000_000) } });
+    expect(await send(port, '/v1/buckets/default/keys/register', { method: 'PATCH', body })).toMatchObject({
+      status: 413,
+      json: { outcome: 'not_applied' },
+    });
   });
 
   test('a body that arrives in many chunks is reassembled', async () => {
@@ -213,6 +230,16 @@ describe('memory and connections', () => {
   const bytesInFlight = (): number | undefined => shared.node.snapshot.gauges['request_bytes_in_flight'];
   const large = { key: keyOf('large'), value: { data: Buffer.alloc(mib).toString('base64') } };
 
+  test('an open stream does not keep the upload budget that its request used', async () => {
+    const message = JSON.stringify({ key: keyOf('padded') }).padEnd(3 * mib);
+    const head = headOf('WatchService/Watch', `Content-Length: ${3 * mib + 5}`, 'application/connect+json');
+    const watch = new RawConnection(port, `${head}\0\0\x30\0\0${message}`);
+    await expect.poll(() => watch.received).toContain('synced');
+    const value = { data: Buffer.alloc(mib).toString('base64') };
+    const body = JSON.stringify({ key: keyOf('beside'), value }).padEnd(3 * mib);
+    expect(await call(port, 'KeyValueService/Put', {}, { body })).toMatchObject({ status: 200 });
+  });
+
   test('unfinished uploads share a budget, which they return', async () => {
     const head = headOf('KeyValueService/Put', `Content-Length: ${4 * mib}`);
     const uploads = Array.from({ length: 3 }, () => new RawConnection(port, head + ' '.repeat(3 * mib)));
@@ -243,6 +270,23 @@ describe('memory and connections', () => {
     await expect.poll(bytesInFlight).toBe(0);
   });
 
+  test('an unread page of keys counts toward the memory limit', async () => {
+    // JSON needs six bytes for each zero byte, so the page is larger than the socket's buffers.
+    const put = { method: 'PUT', body: Buffer.alloc(mib) };
+    for (let count = 0; count < 3; count++) {
+      const path = '/v1/buckets/default/keys/zeros?blind=add-sibling';
+      expect(await send(port, path, put)).toMatchObject({ status: 204 });
+    }
+    const { socket } = new RawConnection(
+      port,
+      'GET /v1/buckets/default/keys?prefix=zeros&values=true HTTP/1.1\r\nHost: localhost\r\n\r\n',
+    );
+    socket.pause();
+    await expect.poll(bytesInFlight).toBeGreaterThan(18 * mib);
+    socket.destroy();
+    await expect.poll(bytesInFlight).toBe(0);
+  });
+
   test('pipelined requests run in order, up to a limit', async () => {
     const key = keyOf('pipelined');
     const requests =
@@ -252,6 +296,19 @@ describe('memory and connections', () => {
     await connection.closed;
     expect(connection.received.match(/STATE_FOUND/g)).toHaveLength(15);
     expect(connection.received).toContain('may pipeline at most 16 requests');
+  });
+
+  test('a connection and its stream end at the maximum age', { tags: 'slow' }, async () => {
+    const own = await portOf({ api: true }, { connection_age_ms: 1000 });
+    const watch = new RawConnection(own, 'GET /v1/buckets/default/watch HTTP/1.1\r\nHost: localhost\r\n\r\n');
+    const busy = new RawConnection(own);
+    const responses = (): string => {
+      busy.socket.write(requestOf('KeyValueService/Get', { key: keyOf('k') }));
+      return busy.received;
+    };
+    await expect.poll(responses, { interval: 500 }).toMatch(/200 OK((?!HTTP\/).)*Connection: close/s);
+    await watch.closed;
+    expect(watch.received).toMatch(/event: problem\ndata: .*"code":"UNAVAILABLE"/);
   });
 
   test('API connections are limited, and never crowd out monitoring', async () => {

@@ -8,6 +8,7 @@ import { grouped } from '../../core/coordinator/failure.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 import type { CallFailuresDependencies } from '../call-failures.ts';
+import type { HandlerParts } from '../handlers/handler-parts.ts';
 import type {
   CallStream,
   IncomingCall,
@@ -27,7 +28,9 @@ export interface CallOrigin extends IncomingCall {
   onceOver(listener: () => void): void;
 }
 
-type Dependencies = Pick<CallFailuresDependencies, 'env' | 'refused' | 'reportIncident'>;
+interface Dependencies extends Pick<CallFailuresDependencies, 'env' | 'refused' | 'reportIncident'> {
+  readonly parts: Pick<HandlerParts, 'admission' | 'rules' | 'untaken'>;
+}
 
 export class InProcessTransport {
   readonly #dependencies: Dependencies;
@@ -68,6 +71,23 @@ export class InProcessTransport {
     this.#dependencies.refused(method.name, code, detail.reason);
     if (method.writes) return error;
     return new RpcError(code, message, { ...detail, writeOutcome: WriteOutcome.WRITE_OUTCOME_UNSPECIFIED });
+  }
+
+  /** Asks a connection's long-lived streams to finish. */
+  endStreamsOf(connection: object): void {
+    this.#dependencies.parts.rules.endStreamsOf(connection);
+  }
+
+  /** Charges a response to admission control until the request is over. Use it for a response that collects a whole stream. */
+  hold(origin: CallOrigin, bytes: number): void {
+    const { admission, untaken } = this.#dependencies.parts;
+    const response = { sinceMs: this.#dependencies.env.clock.monotonicMs(), stream: origin.stream };
+    admission.hold(bytes);
+    untaken.add(response);
+    origin.onceOver(() => {
+      untaken.delete(response);
+      admission.release(bytes);
+    });
   }
 
   /** Logs an internal error and returns its incident ID. */

@@ -35,7 +35,7 @@ export function endEvents(response: ServerResponse, error: RpcError): boolean {
     if (headers.accept?.includes(eventStreamType) !== true || (status !== 429 && status < 500)) return false;
     startEvents(response);
   }
-  const delayMs = document.retry_after_ms ?? 0;
+  const delayMs = document.retryAfterMs ?? 0;
   response.end(`${delayMs > reconnectMs ? `retry: ${delayMs}\n` : ''}${eventLines('problem', document)}\n`);
   return true;
 }

@@ -26,6 +26,8 @@ const limitDefault = 100;
 const limitMax = 1000;
 /** A page is held in memory, so it ends early once its JSON has reached this length. */
 const pageLength = 1024 * 1024;
+/** A page also ends early if the scan finds few keys, so that the response arrives before a proxy times out. */
+const pageMs = 1000;
 
 const rowSchema = keySchema.extend(stateSchema.partial().shape);
 
@@ -66,6 +68,8 @@ export const listKeys: Route = route(
     },
   },
   async (exchange, { bucket }, query) => {
+    const { clock } = exchange.context.env;
+    const endMs = clock.monotonicMs() + pageMs;
     const messages = scan(exchange, {
       range: rangeOf(bucket, query),
       content:
@@ -85,9 +89,9 @@ export const listKeys: Route = route(
       page.keys.push(...found);
       page.resume = done ? undefined : tokenText(resumeToken);
       length += JSON.stringify(found).length;
-      // A message without rows means that the scan has searched for a while. Respond before a proxy times out.
-      if (!done && (rows.length === 0 || length >= pageLength)) break;
+      if (!done && (length >= pageLength || (rows.length === 0 && clock.monotonicMs() >= endMs))) break;
     }
+    exchange.context.transport.hold(exchange, length);
     sendJson(exchange.response, 200, dataHeaders(), page);
   },
 );

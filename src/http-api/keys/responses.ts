@@ -12,7 +12,12 @@ type ResponseConfig = RouteConfig['responses'][string];
 
 /** Returns the headers of any response that contains stored data. The dispatcher adds `X-Content-Type-Options`. */
 export function dataHeaders(): OutgoingHttpHeaders {
-  return { 'Cache-Control': 'no-store', 'Content-Security-Policy': "sandbox; default-src 'none'" };
+  return {
+    'Cache-Control': 'no-store',
+    'Content-Security-Policy': "sandbox; default-src 'none'",
+    // Browsers send Sec-Fetch-Site only over HTTPS and to loopback. Elsewhere, only this header stops a page from embedding a value.
+    'Cross-Origin-Resource-Policy': 'same-origin',
+  };
 }
 
 export function keyHeaders(context: Uint8Array, revision?: number): OutgoingHttpHeaders {
@@ -97,10 +102,10 @@ const problemSchema = z
       .enum(['not_applied', 'unknown'])
       .optional()
       .openapi({ description: 'The outcome of a write.' }),
-    safe_to_retry: z
+    safeToRetry: z
       .boolean()
       .openapi({ description: 'Whether a retry is free of the risk of applying a write twice.' }),
-    retry_after_ms: z.int().optional(),
+    retryAfterMs: z.int().optional(),
     field: z
       .string()
       .optional()

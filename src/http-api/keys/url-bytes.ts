@@ -11,9 +11,11 @@ import { invalid } from '../../core/coordinator/failure.ts';
 export const encodings = ['base64', 'hex'] as const;
 export type Encoding = (typeof encodings)[number];
 
-/** Matches base64 and base64url, with or without padding. */
-export const base64Pattern: RegExp =
-  /^(?:[A-Za-z0-9+/_-]{4})*(?:[A-Za-z0-9+/_-]{2}(?:==)?|[A-Za-z0-9+/_-]{3}=?)?$/;
+const digit = '[A-Za-z0-9+/_-]';
+/** Matches base64 and base64url, with or without padding. With `{4}` in the loop, V8 would overflow its stack on a few megabytes. */
+export const base64Pattern: RegExp = new RegExp(
+  `^(?:${digit.repeat(4)})*(?:${digit}{2}(?:==)?|${digit}{3}=?)?$`,
+);
 
 /** Node.js presents the unescaped bytes of a URL or a header as one character each, so they need no conversion. */
 export function percentDecode(text: string, field: string): string {

@@ -47,7 +47,7 @@ test('sends a write to another node if the first refuses the connection', async 
 test('never retries a write that a node has received', async () => {
   const { url, second } = await proxyTo(crash);
   const put = await fetch(`${url}/v1/key`, { method: 'PUT', body: 'hello' });
-  expect(await put.json()).toMatchObject({ status: 502, outcome: 'unknown', safe_to_retry: false });
+  expect(await put.json()).toMatchObject({ status: 502, outcome: 'unknown', safeToRetry: false });
   const headers = { 'content-type': 'application/json' };
   const rpc = await fetch(`${url}/kindred.v1.KeyValueService/Put`, { method: 'POST', headers, body: '{}' });
   expect(await rpc.json()).toMatchObject({ code: 'aborted' });
