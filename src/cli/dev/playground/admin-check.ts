@@ -8,10 +8,10 @@ import type { ClientTls } from '../../client/secure-socket.ts';
 export type Verdict =
   | { readonly kind: 'allowed' }
   | { readonly kind: 'denied'; readonly problem: string }
-  /** No node has ever responded for this caller. */
+  /** No node is running, and none has ever responded for this caller. */
   | { readonly kind: 'unknown' };
 
-const callMs = 5_000;
+const callMs = 15_000;
 const recentMs = 5_000;
 const callersMax = 100;
 
@@ -34,7 +34,11 @@ export class AdminCheck {
 
   async current(authorization: string | undefined): Promise<Verdict> {
     const verdict = (await this.#ask(authorization)) ?? this.#verdicts.get(authorization)?.verdict;
-    if (verdict === undefined) return { kind: 'unknown' };
+    if (verdict === undefined) {
+      // A caller can make its own check fail, so a failure must not grant anything while nodes are running.
+      if (this.#endpoints().length === 0) return { kind: 'unknown' };
+      return { kind: 'denied', problem: 'the nodes could not check your permissions; try again' };
+    }
     this.#verdicts.delete(authorization);
     this.#verdicts.set(authorization, { verdict, atMs: performance.now() });
     if (this.#verdicts.size > callersMax) this.#verdicts.delete(this.#verdicts.keys().next().value);
