@@ -173,6 +173,11 @@ test('aborts a change that waits for a node that is down', async () => {
   await visit('Cluster');
   await row(card('Membership'), 'n3').getByText('Failed').waitFor();
   await press('Plan a change');
+  await page.getByLabel('Action for n3').selectOption('remove');
+  await press('Preview');
+  await page.getByText('if it is permanently down, edit the plan and mark n3 as permanently lost.').waitFor();
+  await submit('Cancel');
+  await press('Plan a change');
   await page.getByLabel('Weight of n3').fill('5');
   await press('Preview');
   await submit('Apply the plan');

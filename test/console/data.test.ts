@@ -7,7 +7,7 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { createClient } from 'nice-grpc';
-import type { Browser, Locator, Page } from 'playwright-core';
+import type { Browser, Locator, Page, Route } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
@@ -27,7 +27,10 @@ beforeAll(async () => {
   origin = `http://127.0.0.1:${node.ports.http}`;
   const buckets = createClient(ClusterServiceDefinition, node.channel);
   await buckets.createBucket({ name: 'seats', settings: { conflict_policy: 'linearizable' } });
-  await buckets.createBucket({ name: 'cache', settings: { conflict_policy: 'last-write-wins' } });
+  await buckets.createBucket({
+    name: 'cache',
+    settings: { conflict_policy: 'last-write-wins', ttl_ms: '86400000' },
+  });
   tab = await openTab(browser, 'about:blank');
   page = tab.page;
 });
@@ -58,6 +61,19 @@ async function open(query: Record<string, string>): Promise<void> {
 async function submit(action: string): Promise<void> {
   await page.getByRole('dialog').getByRole('button', { name: action, exact: true }).click();
   await page.getByRole('dialog').waitFor({ state: 'detached' });
+}
+
+/** Holds back the page's next call of a method. */
+async function holdNext(method: string): Promise<{ readonly held: Promise<Route> }> {
+  const { promise, resolve } = Promise.withResolvers<Route>();
+  await page.route(`**/${method}`, resolve, { times: 1 });
+  return { held: promise };
+}
+
+/** Fails a call without saying whether it was applied. */
+function failCall(route: Route): Promise<void> {
+  const headers = { 'content-type': 'application/grpc-web', 'grpc-status': '14', 'grpc-message': 'lost' };
+  return route.fulfill({ headers });
 }
 
 test('the first page load transfers less than 300 KB and contacts no other host', async () => {
@@ -176,6 +192,62 @@ test('shows live changes, keeps the draft, and saves a stale edit as a sibling',
     '/console/conflicts?bucket=default&key=live%2Fnote',
     '/console/key?bucket=default&key=live%2Fnote',
   ]);
+});
+
+test('Escape keeps a changed draft, and a dialog stays open until its write has an outcome', async () => {
+  await write(url('draft'), 'stored');
+  await open({ key: 'draft', prefix: 'draft' });
+  await button('Edit').click();
+  await field('Value').press('Escape');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
+
+  await button('Edit').click();
+  await field('Value').fill('changed');
+  // Chromium ignores a page's attempt to cancel a repeated Escape.
+  for (let count = 0; count < 3; count++) await page.keyboard.press('Escape');
+  await page.getByRole('dialog').getByText('You have unsaved changes.').waitFor();
+  expect(await field('Value').inputValue()).toBe('changed');
+
+  const { held } = await holdNext('Put');
+  await button('Save').click();
+  await expect.poll(() => button('Cancel').isDisabled()).toBe(true);
+  await page.keyboard.press('Escape');
+  await failCall(await held);
+  await page.getByRole('dialog').getByText('The change may have been applied.').waitFor();
+  await submit('Save');
+  expect(await read('draft')).toBe('changed');
+});
+
+test("a value that replaces a deleted key gets the bucket's default TTL", async () => {
+  await write(url('gone', 'cache'), 'stored');
+  await open({ bucket: 'cache', key: 'gone', prefix: 'gone' });
+  await button('Edit').click();
+  await write(url('gone', 'cache'), '', { method: 'DELETE' });
+  await button('Replace this change when I save').click();
+  await submit('Save');
+  const { headers } = await fetch(url('gone', 'cache'), { method: 'HEAD' });
+  expect(headers.get('kindred-expires')).toEqual(expect.any(String));
+});
+
+test('reports a failed increment even if a later one has succeeded', async () => {
+  await write(url('clicks'), '{"count":41}', { method: 'PATCH' });
+  await open({ key: 'clicks', prefix: 'clicks' });
+  const { held } = await holdNext('Update');
+  await button('Increment the counter').click();
+  const first = await held;
+  await button('Increment the counter').click();
+  await detail().getByText('42', { exact: true }).waitFor();
+  await failCall(first);
+  await detail().getByText('The change may have been applied.').waitFor();
+});
+
+test('a view that loads only once recovers from an unavailable node', async () => {
+  // The Data page polls with the same method.
+  await page.goto('about:blank');
+  const { held } = await holdNext('Get');
+  await page.goto(`${origin}/console/conflicts?key=missing`);
+  await failCall(await held);
+  await page.getByRole('heading', { name: 'This key has no value' }).waitFor();
 });
 
 test('closes the watch while the tab is hidden, and catches up afterward', async () => {
@@ -303,4 +375,18 @@ test('the copied curl command reads a key with quotes, dots and percent signs', 
   const command = await page.evaluate<string>('navigator.clipboard.readText()');
   const { stdout } = await promisify(execFile)('sh', ['-c', command], { env: { PATH: process.env['PATH'] } });
   expect(stdout).toBe('found it');
+});
+
+test('the TypeScript snippet reads a binary key in a group', async () => {
+  const key = { group: Buffer.from('copied/1'), groupKey: Buffer.of(0, 0xff) };
+  await node.keyValue.put({ key, value: { contentType: 'found/it' } });
+  await open({ group: 'copied/1', key: '\\x00\\xff' });
+  await button('Copy as').click();
+  await button('TypeScript').click();
+  const code = (await page.getByText(/^import/).textContent()) as string;
+  const library = new URL('../../clients/typescript/src/index.ts', import.meta.url).href;
+  const args = ['--input-type=module', '--eval', code.replace('kindred-db-client', library)];
+  const env = { KINDRED_ENDPOINT: `127.0.0.1:${node.ports.client}` };
+  const { stdout } = await promisify(execFile)(process.execPath, args, { env });
+  expect(stdout).toContain('found/it');
 });

@@ -8,6 +8,8 @@ import { buckets, diagnostics, topology } from './clients.ts';
 
 /** A paused node accepts connections but never responds, so every query needs a timeout. */
 export const timeoutMs = 5000;
+/** A write that times out has an unknown outcome, so it waits longer. */
+export const writeTimeoutMs = 30_000;
 
 export function useTopology(): UseQueryResult<Topology> {
   return useQuery({

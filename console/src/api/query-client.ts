@@ -4,11 +4,20 @@ import { failureOf } from './failure.ts';
 
 export const sessionKey: readonly string[] = ['session'];
 
+function isOutage(error: Error | null): boolean {
+  return error !== null && [Code.Unavailable, Code.DeadlineExceeded].includes(failureOf(error).code);
+}
+
 /** TanStack Query stops polling while the tab is hidden. */
 export const queryClient: QueryClient = new QueryClient({
   defaultOptions: {
-    // A cluster on localhost is reachable even if the browser considers itself offline.
-    queries: { retry: false, networkMode: 'always' },
+    queries: {
+      retry: false,
+      // A cluster on localhost is reachable even if the browser considers itself offline.
+      networkMode: 'always',
+      // Even a query that doesn't poll must recover when its node does.
+      refetchInterval: ({ state }) => isOutage(state.error) && 2000,
+    },
     mutations: { networkMode: 'always' },
   },
   queryCache: new QueryCache({

@@ -1,12 +1,13 @@
 import { useMutation } from '@tanstack/react-query';
-import { type ReactElement, type ReactNode, useEffect, useId, useRef } from 'react';
+import { type ReactElement, type ReactNode, useEffect, useId, useRef, useState } from 'react';
 import { Button } from './button.tsx';
-import { WriteFailure } from './states.tsx';
+import { Notice, WriteFailure } from './states.tsx';
 
 interface DialogProps {
   readonly title: string;
   readonly wide?: boolean;
   readonly children: ReactNode;
+  /** Called when the user presses Escape. */
   onClose(): void;
 }
 
@@ -22,7 +23,17 @@ export function Dialog({ title, wide = false, children, onClose }: DialogProps):
     };
   }, []);
   return (
-    <dialog ref={element} className={wide ? 'wide' : undefined} aria-labelledby={titleId} onClose={onClose}>
+    <dialog
+      ref={element}
+      className={wide ? 'wide' : undefined}
+      aria-labelledby={titleId}
+      onCancel={(event) => {
+        event.preventDefault();
+        onClose();
+      }}
+      // Browsers close a dialog on a repeated Escape even if the page cancels the event.
+      onClose={() => element.current?.showModal()}
+    >
       <div className="stack">
         <h2 id={titleId}>{title}</h2>
         {children}
@@ -36,15 +47,31 @@ interface ActionDialogProps extends DialogProps {
   readonly action: string;
   readonly destructive?: boolean;
   readonly disabled?: boolean;
+  /** If true, Escape doesn't close the dialog, so that one key press can't discard the user's work. */
+  readonly hasChanges?: boolean;
   run(): Promise<unknown>;
 }
 
-/** A form or a confirmation. It closes when `run` succeeds, and shows the failure otherwise. */
+/** A form or a confirmation. It stays open until `run` has an outcome. It closes after a success, and shows a failure. */
 export function ActionDialog(props: ActionDialogProps): ReactElement {
-  const { action, destructive = false, disabled = false, run, children, ...dialog } = props;
+  const {
+    action,
+    destructive = false,
+    disabled = false,
+    hasChanges = false,
+    run,
+    children,
+    ...dialog
+  } = props;
   const mutation = useMutation({ mutationFn: run, onSuccess: dialog.onClose });
+  const [hasEscaped, setHasEscaped] = useState(false);
+  const onEscape = (): void => {
+    if (mutation.isPending) return;
+    if (hasChanges) setHasEscaped(true);
+    else dialog.onClose();
+  };
   return (
-    <Dialog {...dialog}>
+    <Dialog {...dialog} onClose={onEscape}>
       <form
         className="stack"
         onSubmit={(event) => {
@@ -54,8 +81,13 @@ export function ActionDialog(props: ActionDialogProps): ReactElement {
       >
         {children}
         {mutation.isError && <WriteFailure error={mutation.error} />}
+        {hasEscaped && (
+          <Notice tone="warning">You have unsaved changes. To discard them, select Cancel.</Notice>
+        )}
         <div className="row dialog-actions">
-          <Button onClick={dialog.onClose}>Cancel</Button>
+          <Button disabled={mutation.isPending} onClick={dialog.onClose}>
+            Cancel
+          </Button>
           <Button
             type="submit"
             variant={destructive ? 'danger' : 'primary'}

@@ -52,7 +52,7 @@ export function PreviewDialog({ plan, request, onBack, onClose }: PreviewProps):
       <Moves plan={plan} />
       {plan.notes.map((note) => (
         <Notice key={note} tone="warning">
-          {sentence(note)}
+          {sentence(note.replace(/add --lost (\S+)/, 'edit the plan and mark $1 as permanently lost'))}
         </Notice>
       ))}
       {request.lost.length > 0 && (

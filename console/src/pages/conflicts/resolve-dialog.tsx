@@ -4,6 +4,7 @@ import type { ReactElement } from 'react';
 import type { Attempts, Write } from '../../api/attempts.ts';
 import { keyValue } from '../../api/clients.ts';
 import { keyLabel, keyMessage } from '../../api/keys.ts';
+import { writeTimeoutMs } from '../../api/queries.ts';
 import type { Value } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { utf8Of } from '../../text/bytes.ts';
@@ -40,7 +41,7 @@ export function ResolveDialog(props: ResolveProps): ReactElement {
       causality: { case: 'context', value: context } as const,
       options,
     };
-    const limits = { timeoutMs: 30_000 };
+    const limits = { timeoutMs: writeTimeoutMs };
     const written = await (value === undefined
       ? keyValue.delete(request, limits)
       : keyValue.put({ ...request, value, expiry }, limits));

@@ -39,8 +39,12 @@ interface CrdtEditorProps {
 
 export function CrdtEditor({ target, value, onWritten }: CrdtEditorProps): ReactElement {
   const [opened, setOpened] = useState<Opened>();
+  // A mutation reports only its latest call, but an earlier click can fail after a later one has succeeded.
+  const [failure, setFailure] = useState<Error>();
   const quick = useMutation({
     mutationFn: (change: ChangeInit) => new Attempts().run([], () => updateCrdt(target, change)),
+    onMutate: () => setFailure(undefined),
+    onError: (error) => setFailure(error),
     onSuccess: () => onWritten(),
   });
   const events = { onWritten: () => onWritten(), onClose: () => setOpened(undefined) };
@@ -74,7 +78,7 @@ export function CrdtEditor({ target, value, onWritten }: CrdtEditorProps): React
   return (
     <>
       <CrdtTree value={value} controls={controls} />
-      {quick.isError && <WriteFailure error={quick.error} />}
+      {failure !== undefined && <WriteFailure error={failure} />}
       <div>
         <Button small icon={Plus} onClick={() => setOpened({ target, draft: newChange, isNew: true })}>
           Add a field

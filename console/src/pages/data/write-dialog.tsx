@@ -23,9 +23,11 @@ interface WriteDialogProps extends DialogEvents {
 
 export function WriteDialog({ inputs, prepare, onWritten, ...dialog }: WriteDialogProps): ReactElement {
   const [attempts] = useState(() => new Attempts());
+  const [initial] = useState(inputs);
   return (
     <ActionDialog
       {...dialog}
+      hasChanges={inputs.some((input, index) => input !== initial[index])}
       disabled={prepare === undefined}
       run={async () => prepare && onWritten(await attempts.run(inputs, prepare))}
     />

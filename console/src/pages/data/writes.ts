@@ -6,7 +6,7 @@ import { notApplied, type Write } from '../../api/attempts.ts';
 import { keyValue } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
 import { keyMessage } from '../../api/keys.ts';
-import { timeoutMs } from '../../api/queries.ts';
+import { writeTimeoutMs as timeoutMs } from '../../api/queries.ts';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { type GetResponse, GetResponse_State, type PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
 import { BlindWrite, type ValueSchema } from '../../gen/kindred/v1/types_pb.ts';
@@ -71,13 +71,17 @@ export function createValue(target: Target, value: ValueInit, ttlMs: number | un
 
 /** Replaces the value, and keeps its expiration time. */
 export function replaceValue(target: Target, value: ValueInit): Write {
-  const expireTime = target.seen.versions[0]?.expireTime;
-  // keep_expiry would make the value permanent if a concurrent write had replaced the version that the user saw.
-  const expiry: Expiry =
-    expireTime === undefined || target.seen.revision !== undefined
-      ? { case: 'keepExpiry', value: true }
-      : { case: 'expireTime', value: expireTime };
+  const expiry = expiryOf(target.seen);
   return put({ key: keyMessage(target.address), value, expiry, ...causality(target) }, changed);
+}
+
+function expiryOf({ versions: [version], revision }: GetResponse): Expiry {
+  // A deleted key has no expiration time to keep, so the bucket's default TTL applies.
+  if (version === undefined) return after(undefined);
+  // keep_expiry would make the value permanent if a concurrent write had replaced the version that the user saw.
+  return version.expireTime === undefined || revision !== undefined
+    ? { case: 'keepExpiry', value: true }
+    : { case: 'expireTime', value: version.expireTime };
 }
 
 /** Without a TTL, the key never expires. */

@@ -73,10 +73,17 @@ interface OverviewProps {
 
 function Overview({ topology, health, isStale }: OverviewProps): ReactElement {
   const alarms = alarmsOf(health.members);
+  const unreported = health.members.filter(({ error }) => error !== undefined).map(({ nodeId }) => nodeId);
   const points = useTraffic();
   return (
     <>
-      <VerdictBanner topology={topology} observer={health.nodeId} alarms={alarms.length} isStale={isStale} />
+      <VerdictBanner
+        topology={topology}
+        observer={health.nodeId}
+        alarms={alarms.length}
+        unreported={unreported}
+        isStale={isStale}
+      />
       {alarms.length > 0 && <Alarms alarms={alarms} />}
       <Numbers topology={topology} members={health.members} points={points} />
       <div className="overview-main">

@@ -22,15 +22,22 @@ interface VerdictProps {
   /** The ID of the node that serves the console. */
   readonly observer: string;
   readonly alarms: number;
+  readonly unreported: readonly string[];
   readonly isStale: boolean;
 }
 
-export function VerdictBanner({ topology, observer, alarms, isStale }: VerdictProps): ReactElement {
+export function VerdictBanner({
+  topology,
+  observer,
+  alarms,
+  unreported,
+  isStale,
+}: VerdictProps): ReactElement {
   const placements = usePlacements(topology.epoch);
   const step = useClusterStatus().data?.change?.step ?? ChangeStep.UNSPECIFIED;
   const { tone, sentence } = isStale
     ? { tone: 'neutral' as const, sentence: 'The current state of the cluster is unknown.' }
-    : verdictOf({ nodes: topology.nodes, placements, alarms, step });
+    : verdictOf({ nodes: topology.nodes, placements, alarms, unreported, step });
   const Icon = icons[tone];
   return (
     <div className="overview-verdict" data-tone={tone}>

@@ -12,6 +12,7 @@ test.each<[string, Partial<Observations>, string, string]>([
   ['uuuu', {}, 'success', 'All 4 nodes are up, and the cluster is healthy.'],
   ['u', {}, 'success', 'The only node is up, and the cluster is healthy.'],
   ['uuuu', { alarms: 1 }, 'warning', 'All 4 nodes are up, but 1 alarm needs attention.'],
+  ['uuuu', { unreported: ['n2'] }, 'warning', 'All 4 nodes are up, but n2 did not send a health report.'],
   ['uu', { step: ChangeStep.COPY }, 'accent', 'Both nodes are up, and a membership change is in progress.'],
   ['uuuf', {}, 'warning', 'n4 is down, but every key still has a quorum.'],
   ['uuuf', { placements: undefined }, 'warning', 'n4 is down.'],
@@ -27,6 +28,13 @@ test.each<[string, Partial<Observations>, string, string]>([
   ],
 ])('states %s with %o', (letters, more, tone, sentence) => {
   const nodes = [...letters].map((letter, at) => ({ id: `n${at + 1}`, state: states[letter] as NodeState }));
-  const observations = { nodes, placements: [three], alarms: 0, step: ChangeStep.UNSPECIFIED, ...more };
+  const observations = {
+    nodes,
+    placements: [three],
+    alarms: 0,
+    unreported: [],
+    step: ChangeStep.UNSPECIFIED,
+    ...more,
+  };
   expect(verdictOf(observations)).toEqual({ tone, sentence });
 });

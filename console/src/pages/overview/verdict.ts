@@ -10,6 +10,8 @@ export interface Observations {
   /** One table for each replication factor in use. Undefined while any of them is unknown. */
   readonly placements: readonly PlacementTable[] | undefined;
   readonly alarms: number;
+  /** The nodes without a health report, whose alarms are unknown. */
+  readonly unreported: readonly string[];
   readonly step: ChangeStep;
 }
 
@@ -19,7 +21,7 @@ export interface Verdict {
 }
 
 export function verdictOf(observations: Observations): Verdict {
-  const { nodes, alarms, step } = observations;
+  const { nodes, alarms, unreported, step } = observations;
   const isChanging = step !== ChangeStep.UNSPECIFIED;
   if (nodes.some(({ state }) => state !== NodeState.UP)) {
     const { tone, sentence } = outageVerdict(observations);
@@ -31,6 +33,10 @@ export function verdictOf(observations: Observations): Verdict {
   if (alarms > 0) {
     const problems = plural(alarms, 'alarm needs', 'alarms need');
     return { tone: 'warning', sentence: `${up}${change}, but ${problems} attention.` };
+  }
+  if (unreported.length > 0) {
+    const problem = `${subject(unreported)} did not send a health report`;
+    return { tone: 'warning', sentence: `${up}${change}, but ${problem}.` };
   }
   if (isChanging) return { tone: 'accent', sentence: `${up},${change}.` };
   return { tone: 'success', sentence: `${up}, and the cluster is healthy.` };
