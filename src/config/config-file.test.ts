@@ -85,6 +85,7 @@ test.each([
   ['timeouts: { drain_ms: 1m }', /must be a number of milliseconds: 60000; found "1m"/],
   ['memory: { budget_bytes: 256MiB }', /must be a number of bytes: 268435456; found "256MiB"/],
   [`buckets: [${'{ name: a },'.repeat(1001)}]`, /buckets: has 1,001 items; the limit is 1,000$/],
+  ['http: { allowed_hosts: kv.example }', /must be a list, so put it in brackets: \[kv\.example\]/],
   ['anti_entropy: { enabled: yes }', /must be true or false; found "yes"/],
   ['members: [{ id: 1, host: a }]', /members\[0\]\.id: must be text, so put it in quotes; found 1/],
 ])('suggests a fix, case %#', (text, message) => {

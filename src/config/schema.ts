@@ -102,6 +102,8 @@ function describe(issue: z.core.$ZodIssue): ShapeProblem[] {
     if (issue.expected === 'boolean') return [{ path, message: `must be true or false; ${found}` }];
     if (issue.input.trim() !== '' && Number.isFinite(Number(issue.input)))
       return [{ path, message: `must be a number, so remove the quotes; ${found}` }];
+    if (issue.expected === 'array')
+      return [{ path, message: `must be a list, so put it in brackets: [${issue.input}]; ${found}` }];
     const ms = /_ms(_|$)/.test(String(path.at(-1))) ? millisecondsOf(issue.input) : undefined;
     if (ms !== undefined) return [{ path, message: `must be a number of milliseconds: ${ms}; ${found}` }];
     const bytes = String(path.at(-1)).includes('bytes') ? bytesOf(issue.input) : undefined;

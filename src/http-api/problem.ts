@@ -149,7 +149,13 @@ export function sendProblem(response: ServerResponse, error: RpcError, httpStatu
     return;
   }
   const problem = problemOf(error, response.req.method, httpStatus);
-  const body = `${JSON.stringify(problem.document)}\n`;
-  response.writeHead(problem.status, { ...problem.headers, 'Content-Length': Buffer.byteLength(body) });
+  // A browser asks for HTML when a person opens the URL, and a sentence is easier to read than a JSON document.
+  const isPerson = response.req.headers.accept?.startsWith('text/html') === true;
+  const body = `${isPerson ? problem.document.detail : JSON.stringify(problem.document)}\n`;
+  response.writeHead(problem.status, {
+    ...problem.headers,
+    ...(isPerson && { 'Content-Type': 'text/plain; charset=utf-8', 'X-Content-Type-Options': 'nosniff' }),
+    'Content-Length': Buffer.byteLength(body),
+  });
   response.end(body);
 }

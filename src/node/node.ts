@@ -203,6 +203,7 @@ export class Node {
       },
       `node ${this.config.node} serves clients on ${this.config.listen.host}:${this.addresses.client}`,
     );
+    if (this.config.http.console) log.info({}, `the web console is on the HTTP port, ${this.addresses.http}`);
     const plain = plainPorts(this.config);
     if (plain.length > 0) {
       log.warn(

@@ -63,6 +63,10 @@ describe('foreign pages', () => {
           status: 403,
           json: { field: 'Host' },
         });
+        expect(await send(port, '/console/', { headers: { host, accept: 'text/html,*/*' } })).toMatchObject({
+          status: 403,
+          text: expect.stringMatching(/^[^{].*http\.allowed_hosts/),
+        });
       }
       for (const path of ['/metrics', '/healthz', '/readyz?verbose']) {
         expect(await send(port, path, { headers: { host } })).toMatchObject({ status: 200 });
