@@ -72,6 +72,10 @@ test('serves the console on another port if its own is taken, with the Playgroun
 test('rejects foreign and invalid requests without acting on them', async () => {
   const kill = { kind: 'kill', node: 'n1' };
   expect((await cluster.post(kill, { origin: 'http://example.com' })).status).toBe(403);
+  const foreign = await fetch(`${cluster.url}/v1/buckets/default/keys`, {
+    headers: { origin: 'http://example.com' },
+  });
+  expect(await foreign.text()).toContain(`HTTP port, such as ${cluster.portBase + 200}`);
   expect((await cluster.post(kill, { 'content-type': 'text/plain' })).status).toBe(415);
   expect((await cluster.post({ ...kill, padding: 'x'.repeat(5000) })).status).toBe(413);
   expect((await fetch(`${cluster.url}/playground/actions`)).status).toBe(405);

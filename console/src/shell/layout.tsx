@@ -42,7 +42,7 @@ export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
         </nav>
         <div className="sidebar-footer">
           <span className="sidebar-identity" title={session?.roles.join(', ')}>
-            {session?.mode === AccessMode.OPEN ? 'No sign-in required' : session?.identity}
+            {session?.mode === AccessMode.OPEN ? 'Full access' : session?.identity}
           </span>
           {storedToken() !== undefined ? (
             <IconButton icon={LogOut} label="Sign out" onClick={signOut} />

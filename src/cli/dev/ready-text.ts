@@ -45,6 +45,9 @@ export function readyText(cluster: ReadyCluster, colors: Colors): string {
     table.trimEnd(),
     '',
     ...(consoleUrl === undefined ? [] : [colors.bold(`Open the console: ${colors.cyan(consoleUrl)}`), '']),
+    ...(certificates === undefined
+      ? []
+      : ['This data directory keeps using TLS until you start the cluster with --no-secure.', '']),
     'Try these in another terminal:',
     ...(certificates === undefined
       ? []

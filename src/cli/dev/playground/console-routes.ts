@@ -46,11 +46,15 @@ export async function consoleRoutes(
     response.setHeader('x-content-type-options', 'nosniff');
     const [path = ''] = (request.url ?? '').split('?', 1);
     const isPage = isConsoleUrl(path) || path.startsWith('/sign-in/');
-    const rejection = guard.checkHost(request) ?? (isPage ? undefined : guard.checkOrigin(request, response));
+    const rejection = guard.checkHost(request);
     if (rejection !== undefined) return sendProblem(response, rejection);
+    if (!isPage && guard.checkOrigin(request, response) !== undefined) {
+      const problem = `this port serves only the console. To call the API from another origin, use a node's HTTP port, such as ${portsOf('n1', portBase).http}, and add the origin to http.allowed_origins`;
+      return sendProblem(response, new Rejection(403, problem, 'Origin'));
+    }
     if (sessions?.admit(request, response) === false) {
       const problem =
-        'this cluster uses TLS. To sign in, open the latest console link that kindred dev has printed';
+        'this cluster uses TLS. To sign in, open the latest console link that kindred dev has printed. Each link works only once';
       return sendProblem(response, new Rejection(403, problem));
     }
     if (isPage) return files.serve(request, response);

@@ -26,10 +26,13 @@ export class LoadGenerator {
     this.#cuts = cuts;
   }
 
-  /** Sets the requests per second. Turning the load on resets the totals. */
+  /** Sets the requests per second. Any rate above 0 resets the totals, so that each experiment starts with its own. */
   setRate(rate: number): void {
     clearInterval(this.#timer);
-    if (this.#rate === 0 && rate > 0) this.#totals = { succeeded: 0, failed: 0, unknown: 0 };
+    if (rate > 0) {
+      this.#totals = { succeeded: 0, failed: 0, unknown: 0 };
+      this.#lastError = undefined;
+    }
     this.#rate = rate;
     // Each update makes two requests.
     if (rate > 0) this.#timer = setInterval(() => void this.#update(), 2000 / rate);
