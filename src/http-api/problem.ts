@@ -65,7 +65,8 @@ function httpStatusOf(error: RpcError): number {
 
 const invalid = [status.INVALID_ARGUMENT, ErrorReason.ERROR_REASON_INVALID_REQUEST] as const;
 const tooLarge = [status.RESOURCE_EXHAUSTED, ErrorReason.ERROR_REASON_TOO_LARGE] as const;
-const causeByStatus = {
+type RejectionStatus = 400 | 401 | 403 | 404 | 405 | 408 | 412 | 413 | 415 | 429 | 431 | 501 | 503;
+const causeByStatus: Readonly<Record<RejectionStatus, readonly [status, ErrorReason]>> = {
   400: invalid,
   401: [status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED],
   403: [status.PERMISSION_DENIED, ErrorReason.ERROR_REASON_UNSPECIFIED],
@@ -79,13 +80,13 @@ const causeByStatus = {
   431: tooLarge,
   501: [status.UNIMPLEMENTED, ErrorReason.ERROR_REASON_UNSPECIFIED],
   503: [status.UNAVAILABLE, ErrorReason.ERROR_REASON_NOT_READY],
-} as const;
+};
 
 /** A request that the HTTP layer rejects before it makes a call, so nothing was applied. */
 export class Rejection extends RpcError {
   readonly httpStatus: number;
 
-  constructor(httpStatus: keyof typeof causeByStatus, message: string, field = '') {
+  constructor(httpStatus: RejectionStatus, message: string, field = '') {
     const [code, reason] = causeByStatus[httpStatus];
     const retryAfter = httpStatus === 429 || httpStatus === 503 ? durationOfMs(1000) : undefined;
     super(code, boundedMessage(message), { ...notAppliedDetail(reason, field), retryAfter });
