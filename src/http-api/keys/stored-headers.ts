@@ -2,24 +2,26 @@
 
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { Value } from '../../gen/kindred/v1/types.ts';
-import { parsePairs, textOf } from './url-bytes.ts';
+import { decodedText, parsePairs } from './url-bytes.ts';
 
 /** A media type that passes through a header unchanged. */
 const mediaType = /^[\w!#$%&'*+.^`|~-]+\/[\w!#$%&'*+.^`|~-]+(?: *;(?:[ -~]*[!-~])?)?$/;
 
 /** `asked` is the `content-type` parameter, and `sent` is the header. Both are byte strings. */
 export function contentTypeOf(asked: string | undefined, sent: string | undefined): string {
-  if (asked !== undefined) return textOf(asked, 'content-type');
+  if (asked !== undefined) return decodedText(asked, 'content-type');
   // curl sends this type with every `-d`, so it says nothing about the value.
   return sent === undefined || sent === 'application/x-www-form-urlencoded'
     ? ''
-    : textOf(sent, 'Content-Type');
+    : decodedText(sent, 'Content-Type');
 }
 
 export function metadataOf(header: string | undefined): Value['metadata'] {
   const field = 'Kindred-Metadata';
   const pairs = [...parsePairs(header ?? '', field)];
-  return Object.fromEntries(pairs.map(([name, text]) => [textOf(name, field), textOf(text, field)]));
+  return Object.fromEntries(
+    pairs.map(([name, text]) => [decodedText(name, field), decodedText(text, field)]),
+  );
 }
 
 export function addValueHeaders(headers: OutgoingHttpHeaders, { contentType, metadata }: Value): void {

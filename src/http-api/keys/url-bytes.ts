@@ -50,7 +50,7 @@ export function bytesOf(byteString: string, encoding: Encoding | undefined, fiel
   return Buffer.from(byteString, encoding ?? 'latin1');
 }
 
-export function textOf(byteString: string, field: string): string {
+export function decodedText(byteString: string, field: string): string {
   const bytes = Buffer.from(byteString, 'latin1');
   if (!isUtf8(bytes)) throw invalid(field, 'is not valid UTF-8');
   return bytes.toString();
