@@ -123,16 +123,21 @@ test('applies a running total once, even if it is sent repeatedly through differ
 test('batches support conditions, and leave the replicas identical', async () => {
   const [a] = (await start()) as [KeyValueServiceClient];
   const keys = Array.from({ length: 50 }, (_, index) => ({ ...key, key: Buffer.from(`b${index}`) }));
-  const write = async (text: string): Promise<readonly (boolean | undefined)[]> => {
+  const write = async (text: string): Promise<readonly unknown[]> => {
+    const options = { requestId: Buffer.from(text.padEnd(16)) };
     const mutations = keys.map((each) => ({
-      op: { $case: 'put', value: { key: each, value: value(text), condition: absent } } as const,
+      op: { $case: 'put', value: { key: each, value: value(text), condition: absent, options } } as const,
     }));
-    const applied: (boolean | undefined)[] = [];
+    const applied: unknown[] = [];
     for await (const { result } of a.batchWrite({ mutations }))
-      applied.push(result?.$case === 'put' ? result.value.applied : undefined);
+      applied.push(result?.$case === 'put' ? result.value.applied : result);
     return applied;
   };
-  expect(new Set(await write('first'))).toEqual(new Set([true]));
+  // If the machine stalls during the first elections, a leader steps down and some items fail. The request ID makes a retry safe.
+  const first = await write('first');
+  expect(first).not.toContain(false);
+  expect(first).toHaveLength(50);
+  await expect.poll(async () => new Set(await write('first'))).toEqual(new Set([true]));
   expect(new Set(await write('second'))).toEqual(new Set([false]));
   for await (const { result } of a.batchGet({ keys }))
     expect(result?.versions[0]?.body).toMatchObject({ value: { data: Buffer.from('first') } });
