@@ -5,7 +5,8 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import type { AccessConfig, Config, MemberConfig, TlsConfig } from './config.ts';
 import { isUrl } from './host.ts';
 import { planMemory } from './memory-budget.ts';
-import type { Path, Problem } from './relations.ts';
+import type { Path, Problem } from './problem.ts';
+import { bucketsInRegions } from './regions.ts';
 import { camelCased, defaultBucket, defaultMember, type Settings } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 
@@ -51,16 +52,19 @@ export function completeConfig(
   }
   const { cluster, listen, storage, limits, peers, watch, log } = settings;
   const plan = planMemory(budgetBytes);
-  const replication = cluster.replication ?? Math.min(3, members.length);
+  const firstRegion = settings.members[0]?.region;
+  const replication =
+    cluster.replication ?? Math.min(3, members.filter(({ region }) => region === firstRegion).length);
+  const buckets = settings.buckets
+    .map((bucket) => completeBucket(bucket, replication))
+    .sort((a, b) => (a.name < b.name ? -1 : 1));
   const resolveWithId: ResolvePath = (field, text) => resolvePath(field, text.replaceAll('{id}', node));
   return {
     ...settings,
     cluster: { ...cluster, replication },
     node,
     members,
-    buckets: settings.buckets
-      .map((bucket) => completeBucket(bucket, replication))
-      .sort((a, b) => (a.name < b.name ? -1 : 1)),
+    buckets: bucketsInRegions(buckets, firstRegion),
     listen: { ...listen, host: listen.host ?? own.host },
     tls: completeTls(settings.tls, resolveWithId),
     access: completeAccess(settings.access, resolveWithId),

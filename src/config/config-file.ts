@@ -2,7 +2,7 @@
 
 import { isMap, LineCounter, parseDocument, type YAMLParseError, type Node as YamlNode } from 'yaml';
 import { ConfigError } from './config-error.ts';
-import type { Path } from './relations.ts';
+import type { Path } from './problem.ts';
 import { encodingOf } from './text-encoding.ts';
 
 export interface ConfigFile {

@@ -34,7 +34,10 @@ export type Config = Override<
   }
 >;
 
-export type MemberConfig = Override<Settings['members'][number], { id: NodeId; zone: string }>;
+export type MemberConfig = Override<
+  Settings['members'][number],
+  { id: NodeId; zone: string; region?: string | undefined }
+>;
 export type ListenConfig = WithDefaults<Settings['listen'], 'host'>;
 export type TlsConfig = WithDefaults<Settings['tls'], 'clients' | 'metrics' | 'peers'>;
 /** `jwt` is `undefined` if the node accepts no JSON Web Tokens. */

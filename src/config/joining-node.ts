@@ -1,4 +1,4 @@
-import type { Problem } from './relations.ts';
+import type { Problem } from './problem.ts';
 import { defaultMember } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 

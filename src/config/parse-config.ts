@@ -12,7 +12,8 @@ import { type Environment, readEnvironment } from './environment.ts';
 import { joiningNode } from './joining-node.ts';
 import { type AvailableMemory, chooseBudget, type MemoryBudget } from './memory-budget.ts';
 import { nearest } from './nearest-name.ts';
-import { checkRelations, type Path, type Problem, pathText } from './relations.ts';
+import { type Path, type Problem, pathText } from './problem.ts';
+import { checkRelations } from './relations.ts';
 import { checkShape, knobs, type Setting } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 

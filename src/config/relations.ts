@@ -1,26 +1,13 @@
 /** Constraints between configuration fields. `settings.ts` validates individual fields. */
 
+import { replicationOf } from '../core/layout/regions.ts';
 import { asWritten, type Config } from './config.ts';
 import { isUrl } from './host.ts';
+import type { Path, Problem } from './problem.ts';
+import { checkRegions } from './regions.ts';
 import type { RawBucket } from './schema.ts';
 import type { RawConfig } from './settings.ts';
 import { tlsProblems } from './tls-config.ts';
-
-/** A field's location, such as `['members', 1, 'zone']`. */
-export type Path = readonly (string | number)[];
-
-/** A violated constraint on the fields in `paths`. The message is printed after the name of the first field. */
-export interface Problem {
-  readonly paths: readonly Path[];
-  readonly message: string;
-}
-
-/** Formats a path as `members[1].zone`. */
-export function pathText(path: Path): string {
-  return path
-    .map((part, index) => (typeof part === 'number' ? `[${part}]` : index === 0 ? part : `.${part}`))
-    .join('');
-}
 
 export function checkRelations(config: Config, raw: RawConfig, problems: Problem[]): void {
   const members = config.members.length;
@@ -47,6 +34,7 @@ export function checkRelations(config: Config, raw: RawConfig, problems: Problem
   raw.buckets.forEach((bucket, index) => {
     checkBucket(bucket, index, config.cluster.replication, problems);
   });
+  checkRegions(config, raw, problems);
   checkJwt(raw.access.jwt, problems);
   if (config.http.console && !config.http.api) {
     problems.push({
@@ -217,8 +205,11 @@ function checkSeeds(config: Config, problems: Problem[]): void {
 
 function checkBucket(bucket: RawBucket, index: number, replication: number, problems: Problem[]): void {
   const at = (field: string): Path => ['buckets', index, field];
-  const own = bucket.replication ?? replication;
-  if (own > replication) {
+  const own =
+    bucket.copies === undefined
+      ? (bucket.replication ?? replication)
+      : replicationOf(bucket.copies).replication;
+  if (own > replication && bucket.copies === undefined) {
     problems.push({
       paths: [at('replication'), ['cluster', 'replication']],
       message: `is ${own}, but cluster.replication is ${replication}: raise the second or lower the first`,

@@ -43,6 +43,12 @@ const id = () =>
       'must be 1 to 63 of a-z, 0-9 and -, neither first nor last -',
     );
 
+// A region name starts with a letter, because JavaScript would reorder the keys of `copies` if they were numbers.
+const regionName = () =>
+  z
+    .string()
+    .regex(/^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/, 'must be 1 to 63 of a-z, 0-9 and -, starting with a letter');
+
 const host = () =>
   z.string().check(({ value, issues }) => {
     const message = hostProblem(value);
@@ -120,6 +126,11 @@ export const settings = z.strictObject({
     /** The HTTP port for `/metrics`, `/healthz` and `/readyz`. */
     http_port: port().default(7600),
     /**
+     * The node's [region](docs/concepts/regions.md), which can never change. Either all members have a region, or none does.
+     * @default none
+     */
+    region: regionName().optional(),
+    /**
      * The node's failure domain, such as a host, a rack or an availability zone. Kindred spreads the replicas of a key across
      * zones. Put nodes that share a machine in the same zone. Otherwise, that machine may hold two replicas of a key.
      * @default the member's ID
@@ -160,6 +171,17 @@ export const settings = z.strictObject({
      * @default the value of `cluster.replication`
      */
     replication: integer(1, 15).optional(),
+    /**
+     * The number of replicas in each region, such as `{ eu: 3, us: 3 }`, up to 15 in total. A region that isn't listed stores none of
+     * the bucket's data.
+     * @default `replication` replicas in the region of the first member
+     */
+    copies: z.record(regionName(), integer(0, 15)).optional(),
+    /**
+     * The region whose replicas normally lead the keys of a linearizable bucket. Requests are fastest in that region.
+     * @default the first region in `copies`, in alphabetical order
+     */
+    leader_region: regionName().optional(),
     /**
      * The consistency level of reads that don't specify one: `one`, `two`, `three`, `quorum`, `all`, `local-one`, `local-quorum` or
      * `each-quorum`.

@@ -9,6 +9,7 @@ import { mostResponses } from '../core/coordinator/consistency-level.ts';
 import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
@@ -144,7 +145,7 @@ export class Coordinator implements Coordination {
     const { homes: replicas } = placed;
     const { groups, hintCounts } = requireLevel(strength, placed.owners, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
-    const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, bucket.replication) : none;
+    const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, stableClassOf(bucket)) : none;
     const mayActAsFallback = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
     const others = fallbacks.length + (mayActAsFallback ? 1 : 0);
     const replicasUp = lists.countUp(replicas);

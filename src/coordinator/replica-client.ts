@@ -13,7 +13,7 @@ import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { CoordinatedWrite, Queued } from '../core/coordinator/write-outcome.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import { type OwnerClass, stableOwnerClass } from '../core/layout/owner-class.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { HintOutcome } from '../core/repair/hint.ts';
@@ -277,10 +277,10 @@ export class PreferenceLists {
    * Returns the available nodes that follow the replicas in the preference list, excluding this node. The result has up to twice as
    * many nodes as there are replicas, because some nodes may be unable to store a hint.
    */
-  fallbacks({ partition, homes: replicas }: Placed, replication: number): readonly NodeId[] {
+  fallbacks({ partition, homes: replicas }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
-    for (const node of layout.placementFor(stableOwnerClass(replication)).preferenceList(partition)) {
+    for (const node of layout.placementFor(ownerClass).preferenceList(partition)) {
       if (nodes.length === 2 * replicas.length) break;
       if (node !== self && !replicas.includes(node) && health.isUp(node)) nodes.push(node);
     }

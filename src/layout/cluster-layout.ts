@@ -25,10 +25,16 @@ import { isSameAddress, type MemberAddress, mapAt } from '../core/cluster-map/me
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { type Layout, ringNameOf } from '../core/layout/layout.ts';
-import { copiesOf, type OwnerClass, ownerClasses } from '../core/layout/owner-class.ts';
+import {
+  defaultClassOf,
+  type OwnerClass,
+  ownerClasses,
+  replicationOfClass,
+} from '../core/layout/owner-class.ts';
 import { inEither, inFirstOnly } from '../core/layout/partition-lists.ts';
 import { Placement } from '../core/layout/placement.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import { type Replication, replicationText } from '../core/layout/regions.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { decideLayout, type LayoutDecision, ownershipOf } from '../core/layout/written-layout.ts';
 
@@ -66,6 +72,8 @@ export class ClusterLayout implements Layout {
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
   #owners = new Map<OwnerClass, Owners>();
+  /** The last replicas of the classes that no bucket uses any longer. Only a cluster with regions has such classes. */
+  readonly #retired = new Map<OwnerClass, Owners>();
   /** Caches the result of `changedPartitions`, because scanning all partitions delays client requests. */
   readonly #changed = new Map<OwnerClass, readonly ChangedPartition[]>();
   /** Caches placements by their inputs. A placement takes about 10 ms to build, and is reused in every phase of a change. */
@@ -132,6 +140,18 @@ export class ClusterLayout implements Layout {
   get replication(): number {
     return this.#map.replication;
   }
+
+  get defaultClass(): OwnerClass {
+    return defaultClassOf(this.replication, this.#buckets);
+  }
+
+  /** This node's region, or `undefined` if the cluster has no regions. */
+  get region(): string | undefined {
+    return this.regionOf(this.self.id);
+  }
+
+  /** Returns `undefined` if the cluster has no regions or the node is not a member. */
+  readonly regionOf = (node: string): string | undefined => this.#byId.get(node)?.region;
 
   /** The phase of the membership change in progress. */
   get step(): ChangeStep | undefined {
@@ -202,11 +222,11 @@ export class ClusterLayout implements Layout {
   keepsUnder(map: ClusterMap): (ownerClass: OwnerClass, partition: PartitionId) => boolean {
     const lost = map.change?.without ?? [];
     const placements = new Map<OwnerClass, Set<Placement>>();
-    for (const { name, replication } of map.present.buckets) {
-      const ownerClass = this.ownerClassOf(name);
+    for (const bucket of map.present.buckets) {
+      const ownerClass = this.ownerClassOf(bucket.name);
       if (ownerClass === undefined) continue;
       const ofClass = placements.get(ownerClass) ?? new Set();
-      placements.set(ownerClass, ofClass.add(this.#placementOf(map.present.members, replication)));
+      placements.set(ownerClass, ofClass.add(this.#placementOf(map.present.members, bucket)));
     }
     return (ownerClass, partition) =>
       [...(placements.get(ownerClass) ?? [])].some((placement) => {
@@ -284,9 +304,9 @@ export class ClusterLayout implements Layout {
       map.present,
       ...(map.change === undefined ? [] : [map.change.other]),
     ]) {
-      for (const replication of new Set(buckets.map((bucket) => bucket.replication))) {
+      for (const bucket of new Map(buckets.map((each) => [replicationText(each), each])).values()) {
         await pause();
-        this.#placementOf(members, replication);
+        this.#placementOf(members, bucket);
       }
     }
   }
@@ -346,6 +366,10 @@ export class ClusterLayout implements Layout {
   }
 
   #take(map: ClusterMap): void {
+    // A request that is in flight may still use the class of a bucket that the new map deletes or moves to another class.
+    const kept = new Set(map.present.buckets.map(({ ownerClass }) => ownerClass));
+    const retired = this.region === undefined ? [] : this.classNumbers.filter((each) => !kept.has(each));
+    for (const ownerClass of retired) this.#retired.set(ownerClass, this.#ownersFor(ownerClass));
     this.#map = map;
     this.#locateMembers();
     this.#buckets.clear();
@@ -361,17 +385,13 @@ export class ClusterLayout implements Layout {
   }
 
   #ownersFor(ownerClass: OwnerClass): Owners {
-    let owners = this.#owners.get(ownerClass);
+    let owners = this.#owners.get(ownerClass) ?? this.#retired.get(ownerClass);
     if (owners === undefined) {
       const { present, change } = this.#map;
-      const copies = copiesOf(ownerClass, this.step);
-      // Cap the replication factor at the number of members in the `other` placement. A cluster may have fewer members than the
-      // default replication factor, as long as no bucket uses the default.
-      const otherCopies = change && Math.min(copies.other, change.other.members.length);
-      const other = change && this.#placementOf(change.other.members, otherCopies ?? 0);
+      const replication = replicationOfClass(this.#map, ownerClass);
       owners = {
-        present: this.#placementOf(present.members, copies.present),
-        other,
+        present: this.#placementOf(present.members, replication.present),
+        other: change && this.#placementOf(change.other.members, replication.other),
         byPartition: new Array(this.partitions).fill(undefined),
         byReplicas: new Map(),
       };
@@ -380,8 +400,8 @@ export class ClusterLayout implements Layout {
     return owners;
   }
 
-  #placementOf(members: readonly MapMember[], replication: number): Placement {
-    const name = `${replication} ${textOf(members)}`;
+  #placementOf(members: readonly MapMember[], replication: Replication): Placement {
+    const name = `${replicationText(replication)} ${textOf(members)}`;
     let placement = this.#placements.get(name);
     if (placement !== undefined) return placement;
     const layout = {
@@ -399,7 +419,7 @@ export class ClusterLayout implements Layout {
 /** Returns the member properties that determine placement. */
 function textOf(members: readonly MapMember[]): string {
   return members
-    .map((member) => [member.id, ringNameOf(member), member.zone, member.weight].join())
+    .map((member) => [member.id, ringNameOf(member), member.region, member.zone, member.weight].join())
     .join(' ');
 }
 

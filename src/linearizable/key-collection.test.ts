@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { holdingOwners, leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
 import { nodeId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { ChangedValue } from '../core/linearizable/key-request.ts';
 import { KeyCollection } from './key-collection.ts';
 
@@ -17,7 +18,7 @@ async function endsAfterLook(changed: ChangedValue): Promise<readonly string[]> 
     { env, self: nodeId('n1'), owners, leaders, layout: { step: undefined } },
     { graceMs: hourMs },
   );
-  await collection.collect({ ...coordinator.keyOf(recordKey, 3), bucket }, true);
+  await collection.collect({ ...coordinator.keyOf(recordKey, stableOwnerClass(3)), bucket }, true);
   return ends;
 }
 

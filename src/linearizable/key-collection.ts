@@ -2,6 +2,7 @@
 
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import type { Asking } from '../core/linearizable/key-agreement.ts';
 import { collectDeletion, isCollectable } from '../core/linearizable/key-maintenance.ts';
 import { readRequest } from '../core/linearizable/key-request.ts';
@@ -43,12 +44,12 @@ export class KeyCollection {
    * removed. Rejects with EngineError.
    */
   async collect(
-    { recordKey, partition, bucket }: Omit<AskedKey, 'replication'> & { readonly bucket: Bucket },
+    { recordKey, partition, bucket }: Omit<AskedKey, 'ownerClass'> & { readonly bucket: Bucket },
     isForgettable: boolean,
   ): Promise<void> {
     const { env, self, owners, leaders, layout } = this.#deps;
-    const { replication } = bucket;
-    const key = { recordKey, partition, replication };
+    const ownerClass = stableClassOf(bucket);
+    const key = { recordKey, partition, ownerClass };
     const place = leaders.of(key);
     if (place.present === undefined && owners.replicasOf(key)[0] !== self) return;
     const lead = await place.ready(0);

@@ -6,6 +6,7 @@ import {
   leadingNode,
   putOperation as put,
 } from '../../test/support/services/leading-node.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { absentSince, type LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import type { AskedOwner, AskedResponse } from '../core/linearizable/owner-query.ts';
@@ -44,7 +45,7 @@ test('without a majority nothing is sent', async () => {
     failure: { kind: 'not-enough-replicas', required: 2, alive: 1 },
   });
   // Background repair doesn't start a hopeless election either.
-  const place = coordinator.keyOf(put.recordKey, 3);
+  const place = coordinator.keyOf(put.recordKey, stableOwnerClass(3));
   expect(await leaders.of(place).ready(0)).toEqual({ node: undefined, round: 0 });
 });
 
@@ -137,7 +138,7 @@ async function afterTie(rivalStore: number) {
       return isTie ? { kind: 'refused', round: 1, leader: { store: rivalStore, process: 1 } } : done;
     },
   });
-  const partition = leaders.of(coordinator.keyOf(put.recordKey, 3));
+  const partition = leaders.of(coordinator.keyOf(put.recordKey, stableOwnerClass(3)));
   let first: unknown = 'still waiting';
   void partition.ready(0).then((ready) => {
     first = ready;
@@ -158,7 +159,7 @@ test('an acceptor that requests a ballot that a rival has won reports the rival 
   const { leaders, coordinator } = leadingNode({
     others: (query) => (query.kind === 'promise' && query.round === 1 ? lost : done),
   });
-  const partition = leaders.of(coordinator.keyOf(put.recordKey, 3));
+  const partition = leaders.of(coordinator.keyOf(put.recordKey, stableOwnerClass(3)));
   expect(await partition.ready(0)).toEqual({ node: 'n2', round: 1 });
   expect(await partition.ready(0)).toEqual({ node: 'n2', round: 1 });
 });

@@ -8,6 +8,7 @@
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
 import type { Asking, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
@@ -105,7 +106,7 @@ export class KeyCoordinator implements KeyOperations {
   execute(operation: KeyOperation): Promise<KeyResult> {
     const { passedOn, request } = operation;
     if (passedOn !== undefined && !passedOn.relay) {
-      const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+      const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
       return this.#leadHere(operation, key, passedOn.replaces).then(resultOfLeader);
     }
     return request.change === undefined ? this.#executeRead(operation) : this.#findLeader(operation);
@@ -114,7 +115,7 @@ export class KeyCoordinator implements KeyOperations {
   async #executeRead(operation: KeyOperation): Promise<KeyResult> {
     if (operation.isRepaired === true) {
       const { recordKey, bucket, deadlineMs } = operation;
-      await this.tend(recordKey, bucket.replication, repairRecord, undefined, deadlineMs);
+      await this.tend(recordKey, stableClassOf(bucket), repairRecord, undefined, deadlineMs);
     }
     if (operation.isLeaderNeeded !== true) {
       const result = await this.#read(operation);
@@ -129,12 +130,12 @@ export class KeyCoordinator implements KeyOperations {
    */
   async tend(
     recordKey: Uint8Array,
-    replication: number,
+    ownerClass: OwnerClass,
     begin: typeof repairRecord,
     corruption: ReportedCorruption | undefined,
     deadlineMs: number,
   ): Promise<void> {
-    const key = this.keyOf(recordKey, replication);
+    const key = this.keyOf(recordKey, ownerClass);
     const route = this.#routes.to(key);
     if (route === undefined || route.relay) return;
     if (route.node !== this.#deps.self) {
@@ -161,13 +162,13 @@ export class KeyCoordinator implements KeyOperations {
     return undefined;
   }
 
-  keyOf(recordKey: Uint8Array, replication: number): AskedKey {
+  keyOf(recordKey: Uint8Array, ownerClass: OwnerClass): AskedKey {
     const { hash64, partitions } = this.#deps;
-    return { recordKey, replication, partition: partitionOf(tokenOf(hash64, recordKey), partitions) };
+    return { recordKey, ownerClass, partition: partitionOf(tokenOf(hash64, recordKey), partitions) };
   }
 
   async #read(operation: KeyOperation): Promise<KeyResult | undefined> {
-    const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+    const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
     const read = await readQuorum(this.#deps, key, operation.seenRevision, operation.span);
     if (read === undefined) return undefined;
     // Skip the expiry check for reads that only look up a request ID. Their caller has already contacted the leader.
@@ -192,7 +193,7 @@ export class KeyCoordinator implements KeyOperations {
     const { env, self, owners } = this.#deps;
     const { deadlineMs, passedOn, request } = operation;
     if (!owners.areNamed) await this.#nextMap(deadlineMs);
-    const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+    const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
     let backoff: Backoff | undefined;
     for (let attempt = 0; ; attempt++) {
       if (attempt > 0) {
@@ -364,7 +365,7 @@ export class KeyCoordinator implements KeyOperations {
 
   #unknown({ recordKey, bucket, request }: KeyOperation, responded: number): OperationError {
     const { owners, peers } = this.#deps;
-    const replicas = owners.replicasOf(this.keyOf(recordKey, bucket.replication));
+    const replicas = owners.replicasOf(this.keyOf(recordKey, stableClassOf(bucket)));
     return new OperationError({
       kind: 'quorum-timeout',
       outcome: 'unknown',

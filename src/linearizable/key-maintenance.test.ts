@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { putOperation } from '../../test/support/services/leading-node.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { unthrottled } from '../core/rate-limit/throttle.ts';
 import { silentLogger } from '../observe/log.ts';
 import { KeyMaintenance } from './key-maintenance.ts';
@@ -16,8 +17,8 @@ test('does not loop on a record that cannot be repaired yet', async () => {
       tend: async (_recordKey, _replication, _begin, corruption) => {
         tended.push(corruption?.damage ?? 0);
         // The local store has the corrupt record, and reports it to this node as the leader.
-        maintenance.damaged(key, 3);
-        maintenance.damaged(key, 3, { owner: 1, damage: 7 });
+        maintenance.damaged(key, stableOwnerClass(3));
+        maintenance.damaged(key, stableOwnerClass(3), { owner: 1, damage: 7 });
       },
       repairHere: () => expect.unreachable(),
     },
@@ -26,11 +27,11 @@ test('does not loop on a record that cannot be repaired yet', async () => {
     log: silentLogger(),
   });
   const settled = () => new Promise((resolve) => setImmediate(resolve));
-  maintenance.damaged(key, 3);
+  maintenance.damaged(key, stableOwnerClass(3));
   await settled();
   expect(tended).toEqual([0, 7]);
   env.advance(1_000);
-  maintenance.damaged(key, 3);
+  maintenance.damaged(key, stableOwnerClass(3));
   await settled();
   expect(tended).toEqual([0, 7, 0, 7]);
 });

@@ -4,6 +4,7 @@
  * anti-entropy exchange or read detects the problem again.
  */
 
+import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
 import { repairRecord, rewriteRecord } from '../core/linearizable/key-maintenance.ts';
 import type { KnownLeader } from '../core/linearizable/leadership.ts';
@@ -27,7 +28,7 @@ export interface KeyMaintenanceDependencies {
 
 interface Waiting {
   readonly recordKey: Uint8Array;
-  readonly replication: number;
+  readonly ownerClass: OwnerClass;
   readonly damage: ReportedCorruption | undefined;
 }
 
@@ -50,7 +51,7 @@ export class KeyMaintenance {
   /** Handles a corrupt record in the local store. Records in non-linearizable buckets are ignored. */
   foundCorrupt(recordKey: Uint8Array): void {
     const bucket = this.#deps.layout.bucketOf(recordKey);
-    if (bucket?.conflictPolicy === 'linearizable') this.damaged(recordKey, bucket.replication);
+    if (bucket?.conflictPolicy === 'linearizable') this.damaged(recordKey, stableClassOf(bucket));
   }
 
   /**
@@ -58,21 +59,21 @@ export class KeyMaintenance {
    * Repeated reports within a second of a repair are ignored. This prevents a loop when too few acceptors have a readable record,
    * because each repair reads the key and so reports the corruption again.
    */
-  damaged(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
+  damaged(recordKey: Uint8Array, ownerClass: OwnerClass, corruption?: ReportedCorruption): void {
     const repaired = this.#repaired.get(nameOf(recordKey));
     const isNews = corruption !== undefined && repaired?.isReported === false;
     if (repaired === undefined || isNews || this.#nowMs - repaired.atMs >= repairMsMin)
-      this.later(recordKey, replication, corruption);
+      this.later(recordKey, ownerClass, corruption);
   }
 
-  later(recordKey: Uint8Array, replication: number, corruption?: ReportedCorruption): void {
+  later(recordKey: Uint8Array, ownerClass: OwnerClass, corruption?: ReportedCorruption): void {
     const name = nameOf(recordKey);
     if (this.#waiting.size >= keysMax && !this.#waiting.has(name)) return;
     const known = this.#waiting.get(name);
     // Copy the key, which may alias a received message.
     this.#waiting.set(name, {
       recordKey: recordKey.slice(),
-      replication,
+      ownerClass,
       damage: corruption ?? known?.damage,
     });
     if (this.#workers < workersMax) void this.#worker();
@@ -115,7 +116,7 @@ export class KeyMaintenance {
     this.#workers++;
     const { keyCoordinator, throttle, layout, log } = this.#deps;
     try {
-      for (const [name, { recordKey, replication, damage: corruption }] of this.#waiting) {
+      for (const [name, { recordKey, ownerClass, damage: corruption }] of this.#waiting) {
         this.#waiting.delete(name);
         await throttle.take(1, 0);
         // Skip keys of deleted buckets. The local store may have already dropped them, and a repair would bring them back.
@@ -123,7 +124,7 @@ export class KeyMaintenance {
         this.#remember(name, corruption !== undefined);
         await keyCoordinator.tend(
           recordKey,
-          replication,
+          ownerClass,
           this.#begin(corruption),
           corruption,
           this.#deadlineMs,

@@ -1,11 +1,12 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { type NodeId, nodeId, partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 
 const [self, ...others] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
 const [n2, n3] = others as [NodeId, NodeId];
-const place = { replication: 3, partition: partitionId(1) };
+const place = { ownerClass: stableOwnerClass(3), partition: partitionId(1) };
 
 test('a node that cannot lead a partition temporarily routes only that partition elsewhere', () => {
   const env = new FakeEnv();

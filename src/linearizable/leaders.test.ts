@@ -6,6 +6,7 @@ import {
   leadingNode,
   putOperation as put,
 } from '../../test/support/services/leading-node.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { repairRecord } from '../core/linearizable/key-maintenance.ts';
 
@@ -57,7 +58,12 @@ test('a leader does not step down while it waits only for its slowest acceptor',
   });
   await coordinator.execute(put);
   asked = 0;
-  const tended = coordinator.repairHere(coordinator.keyOf(put.recordKey, 3), 0, repairRecord, 5_000);
+  const tended = coordinator.repairHere(
+    coordinator.keyOf(put.recordKey, stableOwnerClass(3)),
+    0,
+    repairRecord,
+    5_000,
+  );
   await tick();
   env.advance(5_000);
   await tended;

@@ -16,7 +16,7 @@ export interface LeadersDependencies
   extends Omit<PartitionLeadParts, 'onWaiting' | 'clock' | 'timers' | 'waits' | 'queries'> {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   /** Called periodically for an idle key whose newest record may be uncommitted. The leader must rewrite the key. */
-  readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'replication'>) => void;
+  readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'ownerClass'>) => void;
 }
 
 /** How often a leader checks whether it can still reach a majority. */
@@ -52,7 +52,7 @@ export class Leaders implements BackgroundService {
     let lead = this.#partitions.get(place);
     if (lead === undefined) {
       // Copy only these two fields, because `place` may be a larger object that also holds a record key.
-      lead = new PartitionLead(this.#parts, { replication: place.replication, partition: place.partition });
+      lead = new PartitionLead(this.#parts, { ownerClass: place.ownerClass, partition: place.partition });
       this.#partitions.set(place, lead);
       this.#cleanupTimer ??= this.#deps.env.timers.every(cleanupMs, () => {
         this.#settle();
@@ -117,7 +117,7 @@ export class Leaders implements BackgroundService {
   #settle(): void {
     for (const { present, place } of this.#partitions.values())
       for (const name of present?.unsettled() ?? [])
-        this.#deps.onUnsettled({ recordKey: bytesOfName(name), replication: place.replication });
+        this.#deps.onUnsettled({ recordKey: bytesOfName(name), ownerClass: place.ownerClass });
   }
 
   #handBack(): void {

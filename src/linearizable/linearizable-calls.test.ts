@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { putOperation } from '../../test/support/services/leading-node.ts';
 import { partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { OwnRecords } from '../core/linearizable/owner-query.ts';
 import { AskOwner, AskOwner_Step, OwnerAnswer_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import { type LinearizableCalls, linearizableHandlers } from './linearizable-calls.ts';
@@ -11,12 +12,12 @@ const never = (): never => expect.unreachable();
 function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
   return linearizableHandlers({
     env: new FakeEnv(),
-    layout: { partitions: 8, bucketOf: () => putOperation.bucket },
+    layout: { partitions: 8, classNumbers: [stableOwnerClass(3)], bucketOf: () => putOperation.bucket },
     records,
     store: 2,
     storeRebuild: { isCopying },
     keyCoordinator: {
-      keyOf: (recordKey, replication) => ({ recordKey, replication, partition: partitionId(1) }),
+      keyOf: (recordKey, ownerClass) => ({ recordKey, ownerClass, partition: partitionId(1) }),
     },
     keyMaintenance: { lead: never },
     executeOperation: never,

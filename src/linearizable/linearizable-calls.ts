@@ -2,7 +2,7 @@
 
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
-import { copiesMax } from '../core/layout/owner-class.ts';
+import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type KnownLeader, NotLeadingError } from '../core/linearizable/leadership.ts';
 import type {
@@ -30,7 +30,7 @@ import { leaderOf } from './peer-owner.ts';
 
 export interface LinearizableCallsDependencies {
   readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'partitions' | 'bucketOf'>;
+  readonly layout: Pick<ClusterLayout, 'partitions' | 'bucketOf' | 'classNumbers'>;
   readonly records: OwnRecords;
   /** The replica ID of this node's store. */
   readonly store: number;
@@ -66,7 +66,8 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
   const { env, layout, records, keyCoordinator, keyMaintenance, executeOperation } = deps;
   const placeOf = (recordKey: Uint8Array): AskedKey => {
     const bucket = layout.bucketOf(recordKey);
-    if (bucket?.conflictPolicy === 'linearizable') return keyCoordinator.keyOf(recordKey, bucket.replication);
+    if (bucket?.conflictPolicy === 'linearizable')
+      return keyCoordinator.keyOf(recordKey, stableClassOf(bucket));
     throw new MalformedError(`unknown linearizable bucket ${JSON.stringify(bucketNameOf(recordKey))}`);
   };
   return {
@@ -74,11 +75,11 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
       const isReader = call.step === AskOwner_Step.STEP_SHOW && call.round === 0;
       if (call.store !== deps.store || (!isReader && deps.storeRebuild.isCopying))
         return wired({ kind: 'other-store' });
-      const query = queryOf(call, layout.partitions);
+      const query = queryOf(call, layout);
       const { outcome, stored } =
         query.kind === 'promise'
           ? records.promise(
-              { replication: call.replication, partition: call.partition as PartitionId },
+              { ownerClass: call.replication as OwnerClass, partition: call.partition as PartitionId },
               query,
             )
           : records.response(placeOf(call.key), query);
@@ -111,15 +112,18 @@ function notLed({ node, round }: KnownLeader): ReplyBody {
   return { $case: 'keyLed', value: { led: false, result: nothing, leader: node ?? '', round } };
 }
 
-function queryOf(call: AskOwner, partitions: number): OwnerQuery | PromiseQuery {
+function queryOf(
+  call: AskOwner,
+  layout: Pick<ClusterLayout, 'partitions' | 'classNumbers'>,
+): OwnerQuery | PromiseQuery {
   const { step, round, record, mends, stamp, revision } = call;
   switch (step) {
     case AskOwner_Step.STEP_PROMISE: {
       const leader = leaderOf(call);
-      if (leader === undefined || round === 0 || call.partition >= partitions || call.replication > copiesMax)
-        throw new MalformedError(
-          'a prepare request needs a valid ballot, leader, partition and replication factor',
-        );
+      const isClass =
+        call.replication <= copiesMax || layout.classNumbers.includes(call.replication as OwnerClass);
+      if (leader === undefined || round === 0 || call.partition >= layout.partitions || !isClass)
+        throw new MalformedError('a prepare request needs a valid ballot, leader, partition and owner class');
       return { kind: 'promise', round, leader };
     }
     case AskOwner_Step.STEP_SHOW:

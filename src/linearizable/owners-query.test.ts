@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { leadingNode, putOperation } from '../../test/support/services/leading-node.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { OwnersQuery, type Shown } from './owners-query.ts';
 
 const stamps = { stamp: 1, revision: 1 };
@@ -13,7 +14,7 @@ async function ask(needs: 'remove' | 'write'): Promise<{ readonly shown: Shown; 
       return asked <= 2 ? { kind: 'wrong-layout' } : { kind: 'done', stamp: 1, floor: 0, record: undefined };
     },
   });
-  const key = coordinator.keyOf(putOperation.recordKey, 3);
+  const key = coordinator.keyOf(putOperation.recordKey, stableOwnerClass(3));
   const groups = parts.owners.groupsOf(key);
   const query =
     needs === 'remove'

@@ -1,12 +1,13 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { AskedResponse } from '../core/linearizable/owner-query.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { askPeer } from './peer-owner.ts';
 
-const key = { recordKey: Uint8Array.of(1), replication: 3, partition: partitionId(1) };
+const key = { recordKey: Uint8Array.of(1), ownerClass: stableOwnerClass(3), partition: partitionId(1) };
 
 function errorReply(kind: ReplicaError_Kind): CallOutcome {
   return { kind: 'reply', reply: { $case: 'error', value: { kind, message: '', layoutVersion: 0 } } };

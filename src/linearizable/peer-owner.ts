@@ -42,7 +42,11 @@ const unsaid: AskOwner = {
   leaderProcess: 0,
 };
 
-function callOf({ key: { recordKey: key, replication, partition }, store, query }: AskedOwner): AskOwner {
+function callOf({
+  key: { recordKey: key, ownerClass: replication, partition },
+  store,
+  query,
+}: AskedOwner): AskOwner {
   switch (query.kind) {
     case 'promise': {
       const { round, leader } = query;

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import type { VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { StoreCatchUp } from './store-catch-up.ts';
 
 const [self, other, third] = ['n1', 'n2', 'n3'].map((id) => nodeId(id)) as [NodeId, NodeId, NodeId];
@@ -18,7 +19,7 @@ function storeCatchUp(
     self,
     store: 11,
     map: () => map,
-    pairs: () => [other, third].map((peer) => ({ peer, replication: 3 })),
+    pairs: () => [other, third].map((peer) => ({ peer, replication: stableOwnerClass(3) })),
     ownersOf: () => [[self, other, third]],
     storeOf: (node) => stores[[other, third].indexOf(node)],
   });
@@ -33,18 +34,18 @@ const intact = [
 test('a new store is in sync after anti-entropy with all peers under the map that lists it', () => {
   const level = storeCatchUp([replaced, ...intact], [2, 3]);
   expect(level.isLevel).toBe(false);
-  level.compared(other, 3, 4);
-  level.compared(third, 3, 5);
+  level.compared(other, stableOwnerClass(3), 4);
+  level.compared(third, stableOwnerClass(3), 5);
   expect(level.isLevel).toBe(false);
   expect(level.uncompared).toEqual([other]);
-  level.compared(other, 3, 5);
+  level.compared(other, stableOwnerClass(3), 5);
   expect(level.isLevel).toBe(true);
 });
 
 test('if two of three stores are lost, an operator has to accept the loss', () => {
   const isInSync = (voters: readonly VotingStore[], lost?: readonly number[]): boolean => {
     const level = storeCatchUp(voters, [12, 3], lost);
-    for (const peer of [other, third]) level.compared(peer, 3, 5);
+    for (const peer of [other, third]) level.compared(peer, stableOwnerClass(3), 5);
     return level.isLevel;
   };
   const forgotten = { node: other, store: 2, next: 12 };
@@ -64,7 +65,7 @@ test('needs no anti-entropy if no key has another acceptor', () => {
   const level = new StoreCatchUp({
     ...{ self, store: 11, map: () => map, storeOf: () => undefined },
     // This peer shares only keys of other buckets, which don't matter here.
-    pairs: () => [{ peer: other, replication: 3 }],
+    pairs: () => [{ peer: other, replication: stableOwnerClass(3) }],
     ownersOf: () => [[self]],
   });
   expect(level.isLevel).toBe(true);

@@ -8,16 +8,17 @@ import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
+import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 
 export interface StoreCatchUpDependencies {
   readonly self: NodeId;
   /** The replica ID of this node's store. */
   readonly store: number;
   readonly map: () => Pick<ClusterMap, 'number' | 'present' | 'voters' | 'lost'>;
-  /** The peers that share keys with this node, for each replication factor. */
-  readonly pairs: () => readonly { readonly peer: NodeId; readonly replication: number }[];
+  /** The peers that share keys with this node, for each owner class. */
+  readonly pairs: () => readonly { readonly peer: NodeId; readonly replication: OwnerClass }[];
   /** Returns the acceptors of each partition that this node stores. */
-  readonly ownersOf: (replication: number) => Iterable<readonly NodeId[]>;
+  readonly ownersOf: (ownerClass: OwnerClass) => Iterable<readonly NodeId[]>;
   /** Returns the replica ID of a node's current store. */
   readonly storeOf: (node: NodeId) => number | undefined;
 }
@@ -25,7 +26,7 @@ export interface StoreCatchUpDependencies {
 export class StoreCatchUp {
   readonly #deps: StoreCatchUpDependencies;
   #mapNumber = 0;
-  /** The stores that this store has synced with, by replication factor and node. */
+  /** The stores that this store has synced with, by owner class and node. */
   readonly #equal = new Map<string, number | undefined>();
 
   constructor(dependencies: StoreCatchUpDependencies) {
@@ -33,51 +34,51 @@ export class StoreCatchUp {
   }
 
   /** Records a completed anti-entropy exchange with a peer. The whole exchange must have run under map version `mapNumber`. */
-  compared(peer: NodeId, replication: number, mapNumber: number): void {
+  compared(peer: NodeId, ownerClass: OwnerClass, mapNumber: number): void {
     if (mapNumber !== this.#mapNumber) this.#equal.clear();
     this.#mapNumber = mapNumber;
-    this.#equal.set(`${replication} ${peer}`, this.#deps.storeOf(peer));
+    this.#equal.set(`${ownerClass} ${peer}`, this.#deps.storeOf(peer));
   }
 
   get isLevel(): boolean {
     const { self, store, map } = this.#deps;
     if (!isAwaitingVote(map(), self, store) || this.uncompared.length > 0) return false;
-    return [...this.#copies].every((replication) => this.#knowsAll(replication));
+    return [...this.#classes].every((ownerClass) => this.#knowsAll(ownerClass));
   }
 
   /** The other acceptors that this store has not yet synced with under the current map. */
   get uncompared(): readonly NodeId[] {
     const { map, pairs } = this.#deps;
-    const copies = this.#copies;
+    const classes = this.#classes;
     const isPresent = map().number === this.#mapNumber;
     const due = pairs().filter(
-      ({ peer, replication }) =>
-        copies.has(replication) && !(isPresent && this.#equal.has(`${replication} ${peer}`)),
+      ({ peer, replication: ownerClass }) =>
+        classes.has(ownerClass) && !(isPresent && this.#equal.has(`${ownerClass} ${peer}`)),
     );
     return [...new Set(due.map(({ peer }) => peer))];
   }
 
-  /** The replication factors of the linearizable buckets. */
-  get #copies(): ReadonlySet<number> {
+  /** The owner classes of the linearizable buckets. */
+  get #classes(): ReadonlySet<OwnerClass> {
     const { buckets } = this.#deps.map().present;
     const linearizable = buckets.filter(({ conflictPolicy }) => conflictPolicy === 'linearizable');
-    return new Set(linearizable.map(({ replication }) => replication));
+    return new Set(linearizable.map(stableClassOf));
   }
 
   /**
    * Returns true if this store has synced with at least one member of every majority that may have committed a write. If it hasn't,
    * writes may be lost, and an operator has to accept that loss. With a replication factor of 1, there is no peer to sync with.
    */
-  #knowsAll(replication: number): boolean {
-    if (replication === 1) return true;
+  #knowsAll(ownerClass: OwnerClass): boolean {
     const { map, ownersOf } = this.#deps;
     const { voters = [], lost } = map();
     const byNode = new Map(voters.map((voter) => [voter.node, voter]));
     const isKnown = ({ node, store }: VotingStore): boolean =>
-      this.#equal.get(`${replication} ${node}`) === store;
+      this.#equal.get(`${ownerClass} ${node}`) === store;
     const isAccepted = ({ store, isGivenUp }: VotingStore): boolean =>
       isGivenUp === true || lost.includes(store);
-    for (const owners of ownersOf(replication)) {
+    for (const owners of ownersOf(ownerClass)) {
+      if (owners.length === 1) continue;
       const forgotten = owners.flatMap((node) => byNode.get(node) ?? []).filter((voter) => !isKnown(voter));
       if (forgotten.length >= quorumOf(owners.length) && !forgotten.every(isAccepted)) return false;
     }

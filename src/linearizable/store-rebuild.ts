@@ -11,7 +11,7 @@
 import type { CopyCounts, CopyRequest } from '../core/cluster-map/copy-sources.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
-import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -113,7 +113,7 @@ export class StoreRebuild implements BackgroundService {
     const buckets = [...layout.buckets.values()].filter(
       ({ conflictPolicy }) => conflictPolicy === 'linearizable',
     );
-    const classes = new Set(buckets.map(({ replication }) => stableOwnerClass(replication)));
+    const classes = new Set(buckets.map(stableClassOf));
     const placements = [...classes].map(layout.placementFor);
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       placements

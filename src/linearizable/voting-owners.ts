@@ -3,7 +3,6 @@
 import type { ClusterMap, VotingStore } from '../core/cluster-map/cluster-map.ts';
 import { type KeyPartition, votingGroups } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
-import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import type { OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
@@ -38,10 +37,10 @@ export class VotingOwners {
   }
 
   /** Returns the partition's acceptors. The result is the same object for as long as the map is unchanged. */
-  groupsOf({ replication, partition }: KeyPartition): OwnerGroups {
+  groupsOf({ ownerClass, partition }: KeyPartition): OwnerGroups {
     this.#follow();
     // The layout returns the same object for all partitions with the same replicas.
-    const owners = this.#layout.ownersOf(stableOwnerClass(replication), partition).groups;
+    const owners = this.#layout.ownersOf(ownerClass, partition).groups;
     let groups = this.#groups.get(owners);
     if (groups === undefined) {
       groups = votingGroups(owners, this.#voters);
@@ -51,8 +50,8 @@ export class VotingOwners {
   }
 
   /** Returns the current replicas, which are the nodes that may lead. The first one normally does. */
-  replicasOf({ replication, partition }: KeyPartition): readonly NodeId[] {
-    return this.#layout.ownersOf(stableOwnerClass(replication), partition).coordinatingReplicas;
+  replicasOf({ ownerClass, partition }: KeyPartition): readonly NodeId[] {
+    return this.#layout.ownersOf(ownerClass, partition).coordinatingReplicas;
   }
 
   /** Returns the node that hosts a store, or `undefined` if the store has been lost. */

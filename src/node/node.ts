@@ -8,7 +8,6 @@ import type { Config } from '../config/config.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { hasTransferredAllData } from '../core/cluster-map/removal.ts';
-import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import { descriptors } from '../gen/descriptors.ts';
 import { type ClientServer, startServer } from '../grpc-server/server.ts';
@@ -137,7 +136,7 @@ export class Node {
     if (this.#stopped !== undefined) return 'the node is shutting down';
     const { store, layout, peers } = this.#parts;
     if (this.#server === undefined) return 'the node is waiting for a response from its peers';
-    const placement = layout.placementFor(stableOwnerClass(layout.replication));
+    const placement = layout.placementFor(layout.defaultClass);
     return unreadyReason({ store, placement, isUp: (node) => peers.isUp(node) });
   }
 

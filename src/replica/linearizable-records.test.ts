@@ -2,6 +2,7 @@ import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
 import { partitionId } from '../core/identity.ts';
+import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
@@ -35,7 +36,7 @@ async function openOwner(roundsFrom: () => number = () => 0): Promise<Linearizab
 }
 
 const keyOf = (name: string): AskedKey => ({
-  ...{ recordKey: Buffer.from(`locks\0${name}`), replication: 3, partition: partitionId(1) },
+  ...{ recordKey: Buffer.from(`locks\0${name}`), ownerClass: stableOwnerClass(3), partition: partitionId(1) },
 });
 
 /** Builds a record written under the given ballot. */

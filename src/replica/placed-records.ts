@@ -3,6 +3,7 @@
 import { MalformedError } from '../core/binary.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { digest64 } from '../env/xxhash.ts';
@@ -101,7 +102,7 @@ export class PlacedRecords {
   }
 
   #take({ recordKey, partition, bucket }: PlacedKey, record: Uint8Array): Queued<MergedRecord> {
-    const place = { recordKey, partition, replication: bucket.replication };
+    const place = { recordKey, partition, ownerClass: stableClassOf(bucket) };
     const { outcome, stored } = this.#deps.acceptor.take(place, record);
     // Report the rejection as corruption, so that the sender asks the leader to rewrite the key.
     if (outcome === 'refused') return { outcome: { kind: 'damaged' }, stored };

@@ -4,6 +4,7 @@ import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/coordinator/consistency-level.ts';
 import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
@@ -80,7 +81,7 @@ function scannedOwners(
   };
   const groups =
     bucket.conflictPolicy === 'linearizable'
-      ? scanQuorums(voters.groupsOf({ replication: bucket.replication, partition }), nodeRunning)
+      ? scanQuorums(voters.groupsOf({ ownerClass: stableClassOf(bucket), partition }), nodeRunning)
       : requireLevel(strength, layout.ownersOf(ownerClass, partition).groups, 'read').groups;
   return { ownerClass, groups, layoutVersion: layout.version };
 }

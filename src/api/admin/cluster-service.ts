@@ -5,7 +5,6 @@ import { onBucket, onCluster } from '../../core/access/permission.ts';
 import type { ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import {
   type BucketCopies,
@@ -38,7 +37,7 @@ export interface ClusterDependencies {
   readonly sizeLimits: MessageSizeLimits;
   readonly layout: Pick<
     ClusterLayout,
-    'map' | 'buckets' | 'partitions' | 'replication' | 'placementFor' | 'heldPartitions'
+    'map' | 'buckets' | 'partitions' | 'defaultClass' | 'placementFor' | 'heldPartitions'
   >;
 }
 
@@ -203,9 +202,8 @@ function memberMessage(
 function ownedFraction(
   { id }: MapMember,
   role: MemberStatus['role'],
-  { partitions, replication, placementFor, heldPartitions }: ClusterDependencies['layout'],
+  { partitions, defaultClass: ownerClass, placementFor, heldPartitions }: ClusterDependencies['layout'],
 ): number {
-  const ownerClass = stableOwnerClass(replication);
   if (role === 'member') return placementFor(ownerClass).ownedFraction(id);
   return heldPartitions(ownerClass, id).length / partitions;
 }

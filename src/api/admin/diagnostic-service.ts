@@ -8,7 +8,7 @@ import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import type { HotName, HotSpots } from '../../core/traffic/hot-spots.ts';
@@ -72,7 +72,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const { bucket, recordKey } = namedKey(request.key, topology.buckets, limits);
         const views = await coordination.inspect(recordKey, bucket, call.deadlineMs);
         const nowMicros = env.clock.wallMicros();
-        const placement = topology.placementFor(stableOwnerClass(bucket.replication));
+        const placement = topology.placementFor(stableClassOf(bucket));
         const partition = partitionOf(tokenOf(topology.hash64, recordKey), placement.layout.partitions);
         const merged = mergeViews(views, bucket);
         return {

@@ -4,7 +4,7 @@ import { onAnything, onKey } from '../../core/access/permission.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../../core/layout/layout.ts';
-import { type OwnerClass, stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { defaultClassOf, type OwnerClass, stableClassOf } from '../../core/layout/owner-class.ts';
 import type { Placement } from '../../core/layout/placement.ts';
 import { virtualNodeCount, virtualNodeName } from '../../core/layout/ring.ts';
 import {
@@ -89,7 +89,7 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
       watchTopology: ({ includeTokens }, call) => watchTopology(dependencies, includeTokens, call),
       async locate({ key }) {
         const { bucket, recordKey } = namedKey(key, buckets, limits);
-        const placement = placementFor(stableOwnerClass(bucket.replication));
+        const placement = placementFor(stableClassOf(bucket));
         const token = tokenOf(hash64, recordKey);
         const partition = partitionOf(token, placement.layout.partitions);
         return {
@@ -103,13 +103,12 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
         };
       },
       async getPlacement({ bucket }) {
-        const { replication } = namedBucket(bucket, buckets, 'bucket');
-        const placement = placementFor(stableOwnerClass(replication));
+        const placement = placementFor(stableClassOf(namedBucket(bucket, buckets, 'bucket')));
         return {
           topologyEpoch: dependencies.layout().version,
           hash: hashName,
           partitionBits: partitionBits(placement.layout.partitions),
-          replication,
+          replication: placement.replication,
           nodes: placement.memberIds.map((id) => ({ id, address: dependencies.addressesOf(id).client })),
           homes: Array.from(placement.replicaIndexes),
         };
@@ -191,7 +190,9 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
     zone: member.zone,
     state: states[view.state],
     tokens: includeTokens ? tokensOf(member, dependencies.hash64) : [],
-    ownedFraction: dependencies.placementFor(stableOwnerClass(layout.replication)).ownedFraction(id),
+    ownedFraction: dependencies
+      .placementFor(defaultClassOf(layout.replication, dependencies.buckets))
+      .ownedFraction(id),
     clockSkew: view.clockAheadMs === undefined ? undefined : durationOfMs(view.clockAheadMs),
     version: view.softwareVersion ?? '',
     upSince: view.upSinceMicros === undefined ? undefined : timestampOf(view.upSinceMicros),

@@ -9,6 +9,7 @@
 
 import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
+import { lastClassOf } from '../layout/region-classes.ts';
 import { type Arrangement, type ClusterMap, type LayoutChange, membersOf } from './cluster-map.ts';
 import { settledAfter } from './settled-stores.ts';
 
@@ -147,7 +148,9 @@ export function followedBy(
     >
   >,
 ): MapDraft {
-  return { ...map, ...parts, number: map.number + 1 };
+  const hasRegions = map.present.members[0]?.region !== undefined;
+  const classes = hasRegions && { lastClass: lastClassOf(map.present.buckets, map.lastClass) };
+  return { ...map, ...parts, ...classes, number: map.number + 1 };
 }
 
 /** Returns the cluster's default replication factor. It changes whenever the factor of the `default` bucket changes. */

@@ -91,6 +91,8 @@ export interface ClusterMap {
   readonly voters?: readonly VotingStore[];
   /** Leaders of linearizable keys must use ballots above this one. See `roundsFromOf` and `revision-floor.ts`. */
   readonly roundsFrom?: number;
+  /** The highest owner class of any earlier map (`region-classes.ts`). Absent if the cluster has no regions. */
+  readonly lastClass?: number;
   /** The access control policy. If it is absent, access is unrestricted. */
   readonly access?: AccessPolicy;
 }

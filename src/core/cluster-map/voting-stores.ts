@@ -11,6 +11,7 @@
 
 import { quorumOf } from '../coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
+import type { OwnerClass } from '../layout/owner-class.ts';
 import type { OwnerGroups } from '../linearizable/owner-groups.ts';
 import { roundMax } from '../linearizable/stamp.ts';
 import { type ClusterMap, membersOf, type VotingStore } from './cluster-map.ts';
@@ -141,7 +142,6 @@ const unnamed = 0;
 
 /** A set of linearizable keys that have the same replicas. One Paxos promise covers all of them. */
 export interface KeyPartition {
-  /** The replication factor of the buckets that contain these keys. */
-  readonly replication: number;
+  readonly ownerClass: OwnerClass;
   readonly partition: PartitionId;
 }

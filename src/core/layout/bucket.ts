@@ -12,6 +12,11 @@ export type Handoff = 'strict' | 'sloppy';
 export interface Bucket {
   readonly name: string;
   readonly replication: number;
+  /** Present if and only if the cluster has regions. See `regions.ts`. */
+  readonly copies?: Readonly<Record<string, number>> | undefined;
+  readonly leaderRegion?: string | undefined;
+  /** Present if and only if the cluster has regions. It is not a setting: see `region-classes.ts`. */
+  readonly ownerClass?: number | undefined;
   readonly readLevel: ConsistencyLevel;
   readonly writeLevel: ConsistencyLevel;
   readonly durability: Durability;

@@ -13,6 +13,8 @@ export interface LayoutMember {
    * the same partitions.
    */
   readonly ringName?: string;
+  /** The region, which never changes. Absent if the cluster has no regions. See `regions.ts`. */
+  readonly region?: string | undefined;
   /** The failure domain, such as a host, rack or data center room. Replicas are spread across zones. */
   readonly zone: string;
   /** The node's relative share of the data, from 0.1 to 10. Normally 1. */

@@ -1,9 +1,10 @@
 import { expect, test } from 'vitest';
 import { partitionId } from '../identity.ts';
+import { stableOwnerClass } from './owner-class.ts';
 import { PartitionTable } from './partition-table.ts';
 
 const place = (replication: number, partition: number) => ({
-  replication,
+  ownerClass: stableOwnerClass(replication),
   partition: partitionId(partition),
 });
 
@@ -15,7 +16,7 @@ test('keeps separate values for each replication factor', () => {
   expect(table.get(place(3, 4_000))).toBe('late');
   expect(table.get(place(2, 4_000))).toBeUndefined();
   expect(table.get(place(5, 0))).toBeUndefined();
-  expect(table.partitionsOf(3)).toEqual([0, 4_000]);
+  expect(table.partitionsOf(stableOwnerClass(3))).toEqual([0, 4_000]);
   expect(table.values()).toEqual(['single', 'early', 'late']);
 });
 
@@ -27,6 +28,6 @@ test('delete reports whether a value existed', () => {
     false,
     false,
   ]);
-  expect(table.partitionsOf(3)).toEqual([]);
+  expect(table.partitionsOf(stableOwnerClass(3))).toEqual([]);
   expect(table.values()).toEqual([]);
 });

@@ -3,6 +3,7 @@
  *
  * - The table is a pure function of the members, N and Q, and doesn't depend on the order of the members.
  * - Each partition has N distinct replicas in distinct zones. With fewer than N zones, each zone has at least one.
+ * - With regions, each region is placed separately, so a single region has the same table as a cluster without regions.
  * - A lookup is one array read and always returns the same array.
  */
 
@@ -10,6 +11,7 @@ import { assert } from '../assert.ts';
 import { type NodeId, type PartitionId, partitionId } from '../identity.ts';
 import { assignReplicas, partitionStart } from './bounded-loads.ts';
 import { byRingName, type Layout, type LayoutMember } from './layout.ts';
+import type { Replication } from './regions.ts';
 import { buildRing, firstAtOrAfter, type Ring } from './ring.ts';
 import { type Hash64, isPartitionCount } from './token.ts';
 
@@ -31,15 +33,20 @@ export class Placement {
   readonly #owned: ReadonlyMap<NodeId, readonly PartitionId[]>;
   readonly #preferenceLists = new Map<PartitionId, readonly NodeId[]>();
 
-  /** The layout must be valid (`layoutProblems`) and have at least `replication` members. */
-  constructor(layout: Layout, replication: number, hash: Hash64) {
+  /** The layout must be valid (`layoutProblems`), and have enough members for `wanted` in every region. */
+  constructor(layout: Layout, wanted: number | Replication, hash: Hash64) {
+    const { replication, copies, leaderRegion }: Replication =
+      typeof wanted === 'number' ? { replication: wanted } : wanted;
     assert(isPartitionCount(layout.partitions), 'the number of partitions is a power of two');
     assert(replication >= 1 && replication <= layout.members.length, 'each replica has its own node');
     this.layout = layout;
     this.replication = replication;
     this.#members = [...layout.members].sort(byRingName);
     this.#ring = buildRing(this.#members, hash);
-    const replicas = assignReplicas(this.#members, this.#ring, layout.partitions, replication);
+    const replicas =
+      copies === undefined
+        ? assignReplicas(this.#members, this.#ring, layout.partitions, replication)
+        : assignByRegion(this.#members, layout.partitions, { replication, copies, leaderRegion }, hash);
 
     const table: (readonly NodeId[])[] = [];
     // Reuse equal lists, because there are few distinct ones and freezing a list is the most expensive step per partition.
@@ -121,4 +128,29 @@ export class Placement {
     }
     return list;
   }
+}
+
+/** Like `assignReplicas`, but lists the replicas region by region. The leader region comes first, because the first replica leads. */
+function assignByRegion(
+  members: readonly LayoutMember[],
+  partitions: number,
+  { replication, copies = {}, leaderRegion }: Replication,
+  hash: Hash64,
+): Uint16Array {
+  const replicas = new Uint16Array(partitions * replication);
+  const regions = Object.entries(copies).sort(
+    ([a], [b]) => Number(b === leaderRegion) - Number(a === leaderRegion),
+  );
+  let column = 0;
+  for (const [region, count] of regions) {
+    const local = members.filter((member) => member.region === region);
+    assert(count <= local.length, 'each replica has its own node');
+    const indexes = local.map((member) => members.indexOf(member));
+    assignReplicas(local, buildRing(local, hash), partitions, count).forEach((index, at) => {
+      replicas[Math.floor(at / count) * replication + column + (at % count)] = indexes[index] as number;
+    });
+    column += count;
+  }
+  assert(column === replication, 'the copies add up to the replication factor');
+  return replicas;
 }

@@ -1,5 +1,6 @@
 import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { LayoutMember } from './layout.ts';
+import { replicationText } from './regions.ts';
 
 /**
  * Returns true if two cluster maps give every key the same replicas. A replica's knowledge of its peers then stays valid under the
@@ -10,11 +11,13 @@ export function hasSameOwners(
   other: Pick<ClusterMap, 'present' | 'change'>,
 ): boolean {
   if (one.change !== undefined || other.change !== undefined) return false;
-  const replicationOf = new Map(other.present.buckets.map(({ name, replication }) => [name, replication]));
+  const replicationOf = new Map(
+    other.present.buckets.map((bucket) => [bucket.name, replicationText(bucket)]),
+  );
   return (
     placesOf(one.present.members) === placesOf(other.present.members) &&
     one.present.buckets.every(
-      ({ name, replication }) => (replicationOf.get(name) ?? replication) === replication,
+      (bucket) => (replicationOf.get(bucket.name) ?? replicationText(bucket)) === replicationText(bucket),
     )
   );
 }
@@ -22,7 +25,7 @@ export function hasSameOwners(
 /** Serializes the member fields that affect placement. */
 function placesOf(members: readonly LayoutMember[]): string {
   return members
-    .map(({ id, ringName, zone, weight }) => JSON.stringify([id, ringName, zone, weight]))
+    .map(({ id, ringName, region, zone, weight }) => JSON.stringify([id, ringName, region, zone, weight]))
     .sort()
     .join();
 }

@@ -10,14 +10,18 @@ import type { NodeId } from '../identity.ts';
 import type { Bucket } from './bucket.ts';
 import type { Layout, LayoutMember } from './layout.ts';
 import { Placement } from './placement.ts';
+import { type RegionCopies, regionCopiesText, replicationOf, undersizedRegion } from './regions.ts';
 import type { Hash64 } from './token.ts';
+
+/** A replication factor or, in a cluster with regions, the copies in each region. */
+type Copies = number | RegionCopies;
 
 /** The inputs that determine placement. */
 export interface Ownership {
   readonly members: readonly LayoutMember[];
   readonly partitions: number;
-  /** The replication factor of each bucket. Includes removed buckets, because their data is still on disk. */
-  readonly copies: ReadonlyMap<string, number>;
+  /** The copies of each bucket. Includes removed buckets, because their data is still on disk. */
+  readonly copies: ReadonlyMap<string, Copies>;
 }
 
 export type LayoutDecision =
@@ -38,8 +42,8 @@ export type LayoutDecision =
   | { readonly kind: 'damaged' };
 
 export function ownershipOf(layout: Layout, buckets: Iterable<Bucket>): Ownership {
-  const copies = new Map<string, number>();
-  for (const { name, replication } of buckets) copies.set(name, replication);
+  const copies = new Map<string, Copies>();
+  for (const bucket of buckets) copies.set(bucket.name, bucket.copies ?? bucket.replication);
   return { members: layout.members, partitions: layout.partitions, copies };
 }
 
@@ -67,11 +71,11 @@ function partitionsMoved(before: Ownership, after: Ownership, hash: Hash64): num
   const compared = new Set<string>();
   for (const [bucket, copiesBefore] of before.copies) {
     const copiesAfter = after.copies.get(bucket) ?? copiesBefore;
-    const pair = `${copiesBefore} ${copiesAfter}`;
+    const pair = `${copiesText(copiesBefore)} ${copiesText(copiesAfter)}`;
     if (compared.has(pair)) continue;
     compared.add(pair);
-    const least = Math.min(before.members.length, after.members.length);
-    if (copiesBefore !== copiesAfter || copiesBefore > least) return before.partitions;
+    const isSame = copiesText(copiesBefore) === copiesText(copiesAfter);
+    if (!isSame || !canHold(before, copiesBefore) || !canHold(after, copiesAfter)) return before.partitions;
     const ownersBefore = ownersOf(before, copiesBefore, hash);
     const ownersAfter = ownersOf(after, copiesAfter, hash);
     for (let partition = 0; partition < before.partitions; partition++) {
@@ -81,9 +85,20 @@ function partitionsMoved(before: Ownership, after: Ownership, hash: Hash64): num
   return moved.size;
 }
 
+function canHold({ members }: Ownership, copies: Copies): boolean {
+  return typeof copies === 'number'
+    ? copies <= members.length
+    : undersizedRegion(copies, members) === undefined;
+}
+
+function copiesText(copies: Copies): string {
+  return typeof copies === 'number' ? String(copies) : regionCopiesText(copies);
+}
+
 /** Returns each partition's replicas as a string of sorted node IDs. */
-function ownersOf({ members, partitions }: Ownership, copies: number, hash: Hash64): readonly string[] {
-  const placement = new Placement({ version: 1, members, replication: copies, partitions }, copies, hash);
+function ownersOf({ members, partitions }: Ownership, copies: Copies, hash: Hash64): readonly string[] {
+  const wanted = typeof copies === 'number' ? { replication: copies } : replicationOf(copies);
+  const placement = new Placement({ version: 1, members, ...wanted, partitions }, wanted, hash);
   return Array.from({ length: partitions }, (_, partition) =>
     [...placement.homes(partition as Parameters<Placement['homes']>[0])].sort().join(' '),
   );
@@ -94,12 +109,14 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
   const membersAfter = new Map(after.members.map((member) => [member.id, member]));
   const idsBefore = new Set(before.members.map(({ id }) => id));
   const hasNewMember = after.members.some(({ id }) => !idsBefore.has(id));
-  for (const { id, zone, weight } of before.members) {
+  for (const { id, region, zone, weight } of before.members) {
     const now = membersAfter.get(id);
     if (now === undefined) {
       const hint = hasNewMember ? ` (its replacement must also have the ID ${id})` : '';
       changes.push(`member ${id} was removed${hint}`);
     } else {
+      if (now.region !== region)
+        changes.push(`members.${id}.region was ${region ?? 'not set'} and is ${now.region ?? 'not set'}`);
       if (now.zone !== zone) changes.push(`members.${id}.zone was ${zone} and is ${now.zone}`);
       if (now.weight !== weight) changes.push(`members.${id}.weight was ${weight} and is ${now.weight}`);
     }
@@ -107,9 +124,9 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
   }
   for (const id of membersAfter.keys()) changes.push(`member ${id} was added`);
   for (const [bucket, copies] of before.copies) {
-    const now = after.copies.get(bucket);
-    if (now !== copies)
-      changes.push(`buckets.${bucket}.replication (or cluster.replication) was ${copies} and is ${now}`);
+    const [was, now] = [copiesText(copies), copiesText(after.copies.get(bucket) ?? copies)];
+    const setting = typeof copies === 'number' ? 'replication (or cluster.replication)' : 'copies';
+    if (now !== was) changes.push(`buckets.${bucket}.${setting} was ${was} and is ${now}`);
   }
   assert(changes.length > 0, 'replicas change only if a placement input changes');
   return changes;
@@ -120,7 +137,7 @@ function textOf({ members, copies }: Ownership): string {
   return JSON.stringify({
     members: [...members]
       .sort((a, b) => (a.id < b.id ? -1 : 1))
-      .map(({ id, zone, weight }) => ({ id, zone, weight })),
+      .map(({ id, zone, weight, region }) => ({ id, zone, weight, region })),
     copies: Object.fromEntries([...copies].sort(([a], [b]) => (a < b ? -1 : 1))),
   });
 }
@@ -130,7 +147,7 @@ function parse(text: string, partitions: number): Ownership | undefined {
   try {
     const { members, copies } = JSON.parse(text) as {
       readonly members: readonly LayoutMember[];
-      readonly copies: Readonly<Record<string, number>>;
+      readonly copies: Readonly<Record<string, Copies>>;
     };
     if (!Array.isArray(members) || members.length === 0) return undefined;
     return { members, partitions, copies: new Map(Object.entries(copies)) };

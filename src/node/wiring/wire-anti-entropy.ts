@@ -1,6 +1,5 @@
 import type { SampledStore } from '../../api/admin/divergence.ts';
 import type { Config } from '../../config/config.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { StoreCatchUp } from '../../linearizable/store-catch-up.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -45,10 +44,10 @@ export function wireAntiEntropy(
     store: store.identity.replicaId,
     map: () => layout.map,
     pairs: () => antiEntropy.pairs(),
-    ownersOf: (replication) =>
+    ownersOf: (ownerClass) =>
       layout
-        .heldPartitions(stableOwnerClass(replication), layout.self.id)
-        .map((partition) => layout.ownersOf(stableOwnerClass(replication), partition).coordinatingReplicas)
+        .heldPartitions(ownerClass, layout.self.id)
+        .map((partition) => layout.ownersOf(ownerClass, partition).coordinatingReplicas)
         .filter((owners) => owners.includes(layout.self.id)),
     storeOf: (node) => peers.link(node).peer?.replicaId,
   });

@@ -40,8 +40,8 @@ export function wireLinearizable(
     promises: disk.promises,
     leader: { store, process: options.startedAtMicros },
     metrics: metrics.linearizable,
-    onCorrupt: (key, corruption) => keyMaintenance.damaged(key.recordKey, key.replication, corruption),
-    onUnsettled: (key) => keyMaintenance.later(key.recordKey, key.replication),
+    onCorrupt: (key, corruption) => keyMaintenance.damaged(key.recordKey, key.ownerClass, corruption),
+    onUnsettled: (key) => keyMaintenance.later(key.recordKey, key.ownerClass),
   });
   const { partitions } = layout;
   const keyCoordinator = new KeyCoordinator({ ...shared, client, leaders, partitions, hash64: keyHash64 });

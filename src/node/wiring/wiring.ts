@@ -11,6 +11,7 @@ import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { LocalReplica } from '../../coordinator/local-replica.ts';
 import { ContextTokens } from '../../core/causality/record-codec.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
@@ -116,7 +117,7 @@ export async function wireNode(
   const repairs = {
     repairLater: (bucket: Bucket, recordKey: Uint8Array): void =>
       bucket.conflictPolicy === 'linearizable'
-        ? paxos.keyMaintenance.later(recordKey, bucket.replication)
+        ? paxos.keyMaintenance.later(recordKey, stableClassOf(bucket))
         : coordinator.repairLater(bucket, recordKey),
   };
   const changes = wireChangeFeed(foundation, replica, config);

@@ -78,9 +78,9 @@ export class UnownedRecords {
     await store.tombstones.forget(isGone, signal);
     await forEachConcurrently(partitions, concurrency, (partition) => this.#clear(partition, owns), signal);
     // Dropping the Paxos promises is safe. If this node regains the partition, it relearns them from the partition's replicas.
-    for (const replication of layout.classNumbers) {
-      for (const partition of store.promises.partitionsOf(replication))
-        if (!owns(replication, partition)) await store.promises.remove({ replication, partition });
+    for (const ownerClass of layout.classNumbers) {
+      for (const partition of store.promises.partitionsOf(ownerClass))
+        if (!owns(ownerClass, partition)) await store.promises.remove({ ownerClass, partition });
     }
     // Evict the cached records, or they would reappear if this node regained their keys.
     await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));

@@ -73,14 +73,14 @@ export class HistoryTransfer {
       if (partition >= layout.partitions)
         throw new MalformedError(`a promise names unknown partition ${partition}`);
       const leader = leaderStore === 0 ? undefined : { store: leaderStore, process: leaderProcess };
-      const place = { replication: ownerClass, partition: partition as PartitionId };
+      const place = { ownerClass, partition: partition as PartitionId };
       await acceptor.learn(place, { round, floor, leader });
     }
   }
 
   #promises(ownerClass: OwnerClass, partitions: readonly PartitionId[]): ToldPromise[] {
     return partitions.flatMap((partition) => {
-      const { round, leader, floor } = this.#deps.store.promises.get({ replication: ownerClass, partition });
+      const { round, leader, floor } = this.#deps.store.promises.get({ ownerClass, partition });
       if (round === 0 && floor === 0) return [];
       return {
         partition,

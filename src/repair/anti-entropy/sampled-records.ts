@@ -1,6 +1,6 @@
 import type { PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
@@ -14,8 +14,8 @@ export function sampledRecords(
   partitions(bucket: Bucket | undefined): readonly PartitionId[];
   bucketOf(recordKey: Uint8Array, read: StoredRead): Bucket | undefined;
 } {
-  const owned = ({ replication }: Bucket): readonly PartitionId[] =>
-    layout.placementFor(stableOwnerClass(replication)).ownedPartitions(layout.self.id);
+  const owned = (bucket: Bucket): readonly PartitionId[] =>
+    layout.placementFor(stableClassOf(bucket)).ownedPartitions(layout.self.id);
   return {
     partitions: (bucket) =>
       bucket === undefined ? [...new Set([...layout.buckets.values()].flatMap(owned))] : owned(bucket),

@@ -5,7 +5,7 @@
  */
 
 import { MalformedError } from '../../core/binary.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
@@ -192,7 +192,7 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     const { records, layout } = this.#deps;
     try {
       const place = records.place(recordKey);
-      const placement = layout.placementFor(stableOwnerClass(place.bucket.replication));
+      const placement = layout.placementFor(stableClassOf(place.bucket));
       return placement.isReplica(place.partition, layout.self.id) ? place : undefined;
     } catch (error) {
       if (error instanceof MalformedError) return undefined;

@@ -10,7 +10,7 @@ import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { isSettled as isActorSettled } from '../../core/cluster-map/settled-stores.ts';
 import { type NodeId, type PartitionId, storeOf } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
@@ -52,11 +52,11 @@ export interface TombstonePolicyDependencies {
 export interface CheckedPlace {
   readonly recordKey: Uint8Array;
   readonly partition: PartitionId;
-  readonly bucket: { readonly replication: number };
+  readonly bucket: Pick<Bucket, 'replication' | 'ownerClass'>;
 }
 
 export interface HintedPlace extends CheckedPlace {
-  readonly bucket: Pick<Bucket, 'replication' | 'conflictPolicy'>;
+  readonly bucket: Pick<Bucket, 'replication' | 'ownerClass' | 'conflictPolicy'>;
 }
 
 export type TombstoneState =
@@ -239,7 +239,7 @@ export class TombstonePolicy {
 
   /** Returns the cutoff times that show which records anti-entropy has delivered to all of the key's other replicas. */
   comparedOf(place: CheckedPlace): ReplicasCompared {
-    return this.#deps.exchanges.of(stableOwnerClass(place.bucket.replication), this.#otherReplicasOf(place));
+    return this.#deps.exchanges.of(stableClassOf(place.bucket), this.#otherReplicasOf(place));
   }
 
   /** During a membership change, nodes other than the replicas may hold a key, so nothing may be collected. */
@@ -323,7 +323,7 @@ export class TombstonePolicy {
 
   #otherReplicasOf({ partition, bucket }: CheckedPlace): readonly NodeId[] {
     const { placementFor, self } = this.#deps.layout;
-    const replicas = placementFor(stableOwnerClass(bucket.replication)).homes(partition);
+    const replicas = placementFor(stableClassOf(bucket)).homes(partition);
     // `replicas` works as a cache key, because it's the same array until the map changes.
     let others = this.#otherReplicas.get(replicas);
     if (others === undefined) {

@@ -2,7 +2,7 @@
  * Persists the state that tombstone collection relies on: completed anti-entropy exchanges, and fences. A fence is the minimum
  * watermark that a peer's store must have. The format must not change. The engine keys are:
  *
- *   0x07 0x01, replication factor (1 byte), peer's node ID  the exchanges with that peer
+ *   0x07 0x01, owner class (class-bytes.ts), peer's node ID  the exchanges with that peer
  *   0x07 0x02, replica ID (8 bytes)                         the fence for that store
  *   0x07 0x03, peer's node ID                               the replica IDs that the peer has used
  *   0x07 0x04                                               the digest of the rules under which the exchanges ran (8 bytes)
@@ -28,6 +28,7 @@ import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
 import { number64, readNumber64, writeNumber64 } from '../number64.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
+import { classBytes, readClass } from './class-bytes.ts';
 
 export interface ExchangeStoreDependencies {
   readonly engine: StorageEngine;
@@ -35,7 +36,7 @@ export interface ExchangeStoreDependencies {
   readonly commit: GroupCommit;
 }
 
-/** The stored history of anti-entropy exchanges with one peer, for one replication factor. */
+/** The stored history of anti-entropy exchanges with one peer, for one owner class. */
 export interface StoredExchanges {
   readonly peer: NodeId;
   readonly ownerClass: OwnerClass;
@@ -108,7 +109,8 @@ export class ExchangeStore {
       if (key[1] === exchangeKind && key.length > 3) {
         const kept = numbers === undefined ? undefined : exchangesIn(numbers);
         if (kept === undefined) continue;
-        exchanges.push({ peer: nodeAt(key, 3), ownerClass: key[2] as OwnerClass, kept });
+        const { ownerClass, rest } = readClass(key.subarray(2));
+        exchanges.push({ peer: nodeAt(rest, 0), ownerClass, kept });
       } else if (key[1] === fenceKind && key.length === 10) {
         const replicaId = readNumber64(key.subarray(2));
         const fence = numbers === undefined ? undefined : fenceIn(numbers);
@@ -129,7 +131,11 @@ export class ExchangeStore {
     const numbers = [kept.maturing.length, kept.relied.length];
     for (const each of kept.maturing) numbers.push(...numbersOf(each));
     for (const each of kept.relied) numbers.push(...numbersOf(each), each.reliedAtMs);
-    return this.#put(Uint8Array.of(prefix, exchangeKind, ownerClass, ...id), numbers, options.sync);
+    return this.#put(
+      Uint8Array.of(prefix, exchangeKind, ...classBytes(ownerClass), ...id),
+      numbers,
+      options.sync,
+    );
   }
 
   /** Resolves once the fence is durable. Rejects with EngineError. */

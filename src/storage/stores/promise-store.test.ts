@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
+import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { type DataStore, openDataStore } from '../data-store.ts';
 import { linearizableFormat } from './identity-format.ts';
@@ -27,7 +28,7 @@ function open(engine: KeptEngine): Promise<DataStore> {
   );
 }
 
-const place = { replication: 3, partition: partitionId(7) };
+const place = { ownerClass: stableOwnerClass(3), partition: partitionId(7) };
 const promise = { round: 5, leader: { store: 9, process: 1_700_000_000_000_000 }, floor: 3 };
 
 /** The promise's engine key, which must not change. */
@@ -45,8 +46,8 @@ test('a promise survives a restart and is removed when its partition moves away'
   expect(store.promises.storing(place)).toBeUndefined();
   const again = await open(engine);
   expect(again.promises.get(place)).toEqual(promise);
-  expect([...again.promises.partitionsOf(3)]).toEqual([7]);
-  expect([...again.promises.partitionsOf(2)]).toEqual([]);
+  expect([...again.promises.partitionsOf(stableOwnerClass(3))]).toEqual([7]);
+  expect([...again.promises.partitionsOf(stableOwnerClass(2))]).toEqual([]);
   await again.promises.remove(place);
   expect(engine.get(engineKey)).toBeUndefined();
 });

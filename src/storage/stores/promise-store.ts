@@ -2,16 +2,18 @@
  * This store's Paxos promises for linearizable keys (core/linearizable/partition-promise.ts). They are also cached in memory,
  * because every request from a leader is checked against a promise.
  *
- * Engine key, which must not change: 0x08, replication factor (1 byte), partition (2 bytes, big-endian).
+ * Engine key, which must not change: 0x08, owner class, partition (2 bytes, big-endian). See `class-bytes.ts` for the class.
  */
 
 import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
+import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { PartitionTable } from '../../core/layout/partition-table.ts';
 import { noPromise, type PartitionPromise } from '../../core/linearizable/partition-promise.ts';
 import { decodePromise, encodePromise } from '../../core/linearizable/partition-promise-codec.ts';
 import type { StorageEngine } from '../engine.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
+import { classBytes, readClass } from './class-bytes.ts';
 import { linearizableFormat } from './identity-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
@@ -106,17 +108,18 @@ export class PromiseStore {
     await this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(place) }, { sync: true });
   }
 
-  /** Returns the partitions that have a promise for this replication factor. */
-  partitionsOf(replication: number): readonly PartitionId[] {
-    return this.#held.partitionsOf(replication);
+  /** Returns the partitions that have a promise for this owner class. */
+  partitionsOf(ownerClass: OwnerClass): readonly PartitionId[] {
+    return this.#held.partitionsOf(ownerClass);
   }
 }
 
-function engineKeyOf({ replication, partition }: KeyPartition): Uint8Array {
-  return Uint8Array.of(prefix, replication, partition >> 8, partition & 0xff);
+function engineKeyOf({ ownerClass, partition }: KeyPartition): Uint8Array {
+  return Uint8Array.of(prefix, ...classBytes(ownerClass), partition >> 8, partition & 0xff);
 }
 
 function placeAt(key: Uint8Array): KeyPartition {
-  const [, replication = 0, high = 0, low = 0] = key;
-  return { replication, partition: partitionId(high * 256 + low) };
+  const { ownerClass, rest } = readClass(key.subarray(1));
+  const [high = 0, low = 0] = rest;
+  return { ownerClass, partition: partitionId(high * 256 + low) };
 }

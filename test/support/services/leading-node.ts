@@ -107,9 +107,9 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     promises: { get: () => promise },
     metrics: { taken: () => {}, ended: (why) => void ends.push(why), contended: () => {} },
     onCorrupt: () => {},
-    onUnsettled: ({ recordKey, replication }) => {
+    onUnsettled: ({ recordKey, ownerClass }) => {
       const deadlineMs = env.clock.monotonicMs() + 1_000;
-      void coordinator.tend(recordKey, replication, repairRecord, undefined, deadlineMs);
+      void coordinator.tend(recordKey, ownerClass, repairRecord, undefined, deadlineMs);
     },
   });
   const coordinator: KeyCoordinator = new KeyCoordinator({

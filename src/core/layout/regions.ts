@@ -1,0 +1,56 @@
+/**
+ * Regions. Either every member of an arrangement has a region, or none does. In an arrangement with regions, every bucket has
+ * `copies` and `ownerClass`, and its `replication` is the sum of its copies.
+ */
+
+import type { Bucket } from './bucket.ts';
+import type { LayoutMember } from './layout.ts';
+
+/** The number of replicas in each region, sorted by region. A region without replicas has no entry. */
+export type RegionCopies = Readonly<Record<string, number>>;
+
+/** The bucket settings that determine the replicas of its keys and their order. */
+export type Replication = Pick<Bucket, 'replication' | 'copies' | 'leaderRegion'>;
+
+/** Sorts the regions and drops those without replicas, so that equal copies serialize to equal text. */
+export function replicationOf(copies: RegionCopies): Pick<Bucket, 'replication' | 'copies'> {
+  const entries = Object.entries(copies)
+    .filter(([, count]) => count > 0)
+    .sort(([a], [b]) => (a < b ? -1 : 1));
+  return {
+    replication: entries.reduce((sum, [, count]) => sum + count, 0),
+    copies: Object.fromEntries(entries),
+  };
+}
+
+/** Returns the copies as the CLI accepts them, such as `eu=3,us=2`. */
+export function regionCopiesText(copies: RegionCopies): string {
+  return Object.entries(copies)
+    .map(([region, count]) => `${region}=${count}`)
+    .join();
+}
+
+/** Returns a text without spaces that is equal for two buckets if and only if their keys have the same placement. */
+export function replicationText({ replication, copies, leaderRegion }: Replication): string {
+  if (copies === undefined) return String(replication);
+  return regionCopiesText(copies) + (leaderRegion === undefined ? '' : `@${leaderRegion}`);
+}
+
+/** Returns the sorted regions of the members. The list is empty if the cluster has no regions. */
+export function regionsOf(members: readonly Pick<LayoutMember, 'region'>[]): readonly string[] {
+  return [...new Set(members.flatMap(({ region }) => region ?? []))].sort();
+}
+
+/** Returns the first region that has fewer members than copies, or `undefined` if the members can hold all copies. */
+export function undersizedRegion(
+  copies: RegionCopies,
+  members: readonly Pick<LayoutMember, 'region'>[],
+): { readonly region: string; readonly copies: number; readonly members: number } | undefined {
+  return Object.entries(copies)
+    .map(([region, count]) => ({
+      region,
+      copies: count,
+      members: members.filter((member) => member.region === region).length,
+    }))
+    .find((each) => each.members < each.copies);
+}
