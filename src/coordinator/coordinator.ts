@@ -6,7 +6,7 @@
  */
 
 import { mostResponses } from '../core/coordinator/consistency-level.ts';
-import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
+import { notEnoughReplicas, OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
@@ -30,6 +30,7 @@ import { ReadRepair, type ReadRepairDependencies, type ReadRepairOptions } from 
 import { type ImportOperation, type ImportResult, importRecord } from './record-import.ts';
 import {
   type CoordinatingReplica,
+  coordinatorsOf,
   PreferenceLists,
   type PreferenceListsDependencies,
 } from './replica-client.ts';
@@ -113,7 +114,8 @@ export class Coordinator implements Coordination {
   /** Throws OperationError. This method isn't async because it is on the hot path of every put. */
   #write(operation: WriteOperation): Promise<WriteResult | MisplacedWrite> {
     const plan = this.#plan(operation, 'new');
-    if (!plan.placed.coordinatingReplicas.includes(this.#deps.self)) return this.#passOn(operation, plan);
+    if (!coordinatorsOf(plan.placed, operation.strength).includes(this.#deps.self))
+      return this.#passOn(operation, plan);
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
       : new ReplicatedWrite(this.#partsFor(operation), operation, plan).run();
@@ -126,7 +128,7 @@ export class Coordinator implements Coordination {
   ): Promise<WriteResult | MisplacedWrite> {
     const parts = this.#partsFor(operation);
     const required = mostResponses(groups);
-    const replicasUp = this.#deps.lists.up(placed.coordinatingReplicas);
+    const replicasUp = this.#deps.lists.up(coordinatorsOf(placed, operation.strength));
     if (replicasUp.length > 0) {
       const forwarded = await forwardWrite(operation, replicasUp, { required, placed }, parts);
       if (forwarded.kind === 'forwarded') return forwarded;
@@ -143,16 +145,16 @@ export class Coordinator implements Coordination {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
     const { homes: replicas } = placed;
-    const { groups, hintCounts } = requireLevel(strength, placed.owners, 'write');
+    const { groups, hintCounts } = requireLevel(strength, placed, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
     const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, stableClassOf(bucket)) : none;
     const mayActAsFallback = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
     const others = fallbacks.length + (mayActAsFallback ? 1 : 0);
     const replicasUp = lists.countUp(replicas);
-    for (const { nodes, responses } of groups) {
+    for (const group of groups) {
+      const { nodes, responses } = group;
       const alive = (nodes === replicas ? replicasUp : lists.countUp(nodes)) + others;
-      if (alive < responses && state === 'new')
-        throw new OperationError({ kind: 'not-enough-replicas', required: responses, alive });
+      if (alive < responses && state === 'new') throw notEnoughReplicas(group, alive);
     }
     return { placed, groups, fallbacks, alive: replicasUp + others, mayActAsFallback };
   }

@@ -17,7 +17,7 @@ const overloadedMs = 100;
 
 /** Tries the nodes in `alive` in order, moving on only if a node definitely did not process the write. */
 export async function forwardWrite(
-  { encodeForwarded, forwardedUnder, deadlineMs }: WriteOperation,
+  { encodeForwarded, forwardedUnder, deadlineMs, strength }: WriteOperation,
   alive: readonly NodeId[],
   { required, placed: { layoutVersion } }: { readonly required: number; readonly placed: Placed },
   { clientOf, env }: Pick<CoordinatorParts, 'clientOf' | 'env'>,
@@ -39,7 +39,7 @@ export async function forwardWrite(
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, leftMs * 0.95);
     const response = await new Promise<ForwardResponse>((resolve) =>
-      clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion),
+      clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion, strength.region),
     );
     if (response.kind === 'result') return { kind: 'forwarded', result: response.bytes };
     failures.push({ node, reason: response.reason });

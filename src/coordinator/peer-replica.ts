@@ -135,13 +135,14 @@ export class PeerReplica implements ReplicaClient {
     timeoutMs: number,
     done: (response: ForwardResponse) => void,
     placedBy: number,
+    region?: string,
   ): void {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('forwarded', outcome);
       if (reply.kind !== 'reply') return done(failureOf(reply));
       return done({ kind: 'result', bytes: reply.value });
     };
-    this.#link.call({ $case: 'forwarded', value: { operation } }, timeoutMs, responded, placedBy);
+    this.#link.call({ $case: 'forwarded', value: { operation, region } }, timeoutMs, responded, placedBy);
   }
 }
 

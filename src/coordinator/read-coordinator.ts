@@ -57,10 +57,10 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength } = operation;
     const { lists, env, metrics, self, repairs } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, owners, layoutVersion } = placed;
-    const wanted = attemptOf(strength, owners);
+    const { homes: replicas, layoutVersion } = placed;
+    const wanted = attemptOf(strength, placed);
     if (mostResponses(wanted.groups) === 1) {
-      const here = this.#readHere(operation, placed);
+      const here = this.#readHere(operation, placed, wanted);
       if (here !== undefined) return here;
     }
     const nearest = lists.up(replicas);
@@ -71,7 +71,7 @@ export class ReadCoordinator {
     for (const level of operation.fallback) {
       const weaker: Strength = { kind: 'level', level };
       levels.push(weaker);
-      attempts.push(attemptOf(weaker, owners));
+      attempts.push(attemptOf(weaker, placed));
     }
     // Skip levels that the available replicas can't meet.
     const isUp = (node: NodeId): boolean => candidates.includes(node);
@@ -116,12 +116,13 @@ export class ReadCoordinator {
    */
   #readHere(
     operation: ReadOperation,
-    { homes: replicas, owners, layoutVersion }: Placed,
+    { homes: replicas, layoutVersion }: Placed,
+    { groups }: ReadAttempt,
   ): ReadResult | undefined {
     const { bucket, recordKey, strength, minContext } = operation;
     const { env, self, clientOf, repairs } = this.#deps;
     // The fault injection below is safe because the regular path can read from any replica.
-    if (minContext !== undefined || !owners.every((nodes) => nodes.includes(self))) return undefined;
+    if (minContext !== undefined || !groups.every(({ nodes }) => nodes.includes(self))) return undefined;
     if (env.rarePath('read-farthest-first')) return undefined;
     const copy = readOnce(clientOf(self), recordKey, layoutVersion);
     if (copy === undefined) return undefined;
@@ -147,8 +148,8 @@ export class ReadCoordinator {
     const { bucket, recordKey, strength, deadlineMs } = operation;
     const { lists, clientOf, env } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas, owners, layoutVersion } = placed;
-    const { groups } = attemptOf(strength, owners);
+    const { homes: replicas, layoutVersion } = placed;
+    const { groups } = attemptOf(strength, placed);
     const candidates = lists.up(replicas);
     const lacking = tooFewUp(groups, (node) => candidates.includes(node));
     if (lacking !== undefined) throw lacking;
@@ -221,8 +222,8 @@ function readOnce(
   }
 }
 
-function attemptOf(strength: Strength, owners: readonly (readonly NodeId[])[]): ReadAttempt {
-  const { groups } = requireLevel(strength, owners, 'read');
+function attemptOf(strength: Strength, placed: Placed): ReadAttempt {
+  const { groups } = requireLevel(strength, placed, 'read');
   return {
     groups,
     blockingRepair: groups.some(({ nodes, responses }) => responses >= quorumOf(nodes.length)),

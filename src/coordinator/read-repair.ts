@@ -103,7 +103,7 @@ export class ReadRepair {
     const { lists, metrics, self, discardCorrupt } = this.#deps;
     // The bucket was deleted while the repair was queued.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
-    const { homes: replicas, owners } = lists.place(bucket.name, recordKey);
+    const { homes: replicas, owners, regionOf } = lists.place(bucket.name, recordKey);
     const repair = this.#placed(bucket, recordKey, deadlineMs);
     const { candidates, quorum } = repair;
     if (candidates.length < 2) {
@@ -114,7 +114,7 @@ export class ReadRepair {
     for (let responses = candidates.length; responses >= 1; responses--)
       attempts.push({ groups: [{ nodes: replicas, responses }], blockingRepair: true });
     const options = { ...repair, attempts };
-    const restoreFrom = restoreGroupsOf(owners);
+    const restoreFrom = restoreGroupsOf(owners, regionOf);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
     // If a record is corrupt, read the replicas again before restoring it. Since the first read, the replicas (including the

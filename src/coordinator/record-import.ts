@@ -120,10 +120,11 @@ function mergeWith(
 function replicate(
   { env, clientOf, lists, hints, repairs }: RecordImportDependencies,
   { bucket, recordKey, deadlineMs }: ImportOperation,
-  { homes: replicas, owners, learners, layoutVersion }: Placed,
+  placed: Placed,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
-  const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, owners, 'write', 'bucket');
+  const { homes: replicas, learners, layoutVersion } = placed;
+  const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, placed, 'write', 'bucket');
   const up = lists.up(replicas);
   const isUp = (node: NodeId): boolean => up.includes(node);
   const lacking = tooFewUp(groups, isUp);

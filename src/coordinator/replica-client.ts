@@ -8,7 +8,8 @@ import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
-import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import { isLocalLevel, localSetOf, type Strength } from '../core/coordinator/consistency-level.ts';
+import { OperationError, type ReplicaFailureReason, type ReplicaSets } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { CoordinatedWrite, Queued } from '../core/coordinator/write-outcome.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
@@ -104,12 +105,13 @@ export interface ReplicaClient {
     done: (response: FindResponse) => void,
     placedBy: number,
   ): void;
-  /** Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded `OperationResult`. */
+  /** Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded `OperationResult`. `region` is that of `Strength`. */
   forward(
     operation: Uint8Array,
     timeoutMs: number,
     done: (response: ForwardResponse) => void,
     placedBy: number,
+    region?: string,
   ): void;
 }
 
@@ -171,7 +173,7 @@ export interface PeerHealth {
 export interface PlacingLayout
   extends Pick<
     ClusterLayout,
-    'version' | 'serving' | 'partitions' | 'ownerClassOf' | 'ownersOf' | 'reached'
+    'version' | 'serving' | 'partitions' | 'ownerClassOf' | 'ownersOf' | 'reached' | 'region' | 'regionOf'
   > {
   readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
 }
@@ -206,16 +208,23 @@ export interface PreferenceListsDependencies {
 }
 
 /** The placement of a key. */
-export interface Placed {
+export interface Placed extends ReplicaSets {
   readonly partition: PartitionId;
-  /** See `PartitionOwners` for this field and the next three. */
+  /** See `PartitionOwners` for this field and the next two. */
   readonly homes: readonly NodeId[];
-  /** The replica sets. The consistency level must be met in each set. */
-  readonly owners: readonly (readonly NodeId[])[];
   readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** The version of the cluster map that this placement is based on. */
   readonly layoutVersion: number;
+}
+
+/** Returns the replicas that may coordinate a write. At a local level, they come from the local set of the request's region. */
+export function coordinatorsOf(
+  { coordinatingReplicas, regionOf, region }: Placed,
+  strength: Strength,
+): readonly NodeId[] {
+  if (regionOf === undefined || !isLocalLevel(strength)) return coordinatingReplicas;
+  return localSetOf(coordinatingReplicas, strength.region ?? region, regionOf);
 }
 
 export class PreferenceLists {
@@ -232,7 +241,9 @@ export class PreferenceLists {
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
     const { homes, groups: owners, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
-    return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion: layout.version };
+    const { region, version: layoutVersion } = layout;
+    const regionOf = region === undefined ? undefined : layout.regionOf;
+    return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion, region, regionOf };
   }
 
   hasBucket(name: string): boolean {

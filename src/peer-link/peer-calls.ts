@@ -161,8 +161,11 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   },
   forwarded: {
     field: 5,
-    bytesMax: ({ operation }) => operation.byteLength,
-    write: (frame, { operation }) => frame.bytes(1, operation),
+    bytesMax: ({ operation, region }) => operation.byteLength + (region?.length ?? 0) * 3,
+    write: (frame, { operation, region }) => {
+      if (region !== undefined) frame.text(2, region);
+      frame.bytes(1, operation);
+    },
     reply: { name: 'operationResult', field: 4, ...alreadyEncoded },
     background: false,
     needsJoined: true,

@@ -79,9 +79,15 @@ function scannedOwners(
     const running = node === layout.self.id ? ownStore : node && peers.background(node).peer?.replicaId;
     return running === store ? node : undefined;
   };
+  const { region } = layout;
+  const regionOf = region === undefined ? undefined : layout.regionOf;
   const groups =
     bucket.conflictPolicy === 'linearizable'
       ? scanQuorums(voters.groupsOf({ ownerClass: stableClassOf(bucket), partition }), nodeRunning)
-      : requireLevel(strength, layout.ownersOf(ownerClass, partition).groups, 'read').groups;
+      : requireLevel(
+          strength,
+          { owners: layout.ownersOf(ownerClass, partition).groups, regionOf, region },
+          'read',
+        ).groups;
   return { ownerClass, groups, layoutVersion: layout.version };
 }

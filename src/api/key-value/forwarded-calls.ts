@@ -10,11 +10,13 @@ export function forwardedCalls(
   keyValue: Pick<KeyValueService, 'executeOperation'>,
 ): Pick<PeerCallHandlers, 'forwarded'> {
   return {
-    forwarded: ({ operation }, { deadlineMs, placedBy, span }) =>
-      keyValue.executeOperation(operation, deadlineMs - clock.monotonicMs(), placedBy, undefined, span).then(
-        (value): ReplyBody => ({ $case: 'operationResult', value }),
-        // The promise rejects only if the operation can't be decoded, so nothing was applied. Other failures are in the result.
-        (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
-      ),
+    forwarded: ({ operation, region }, { deadlineMs, placedBy, span }) =>
+      keyValue
+        .executeOperation(operation, deadlineMs - clock.monotonicMs(), placedBy, undefined, span, region)
+        .then(
+          (value): ReplyBody => ({ $case: 'operationResult', value }),
+          // The promise rejects only if the operation can't be decoded, so nothing was applied. Other failures are in the result.
+          (error: unknown) => replicaError(ReplicaError_Kind.KIND_INVALID, String(error)),
+        ),
   };
 }

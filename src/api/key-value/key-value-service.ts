@@ -67,6 +67,7 @@ export interface KeyValueService {
     placedBy: number,
     leads?: PassedOn,
     span?: Span,
+    region?: string,
   ) => Promise<Uint8Array>;
 }
 
@@ -108,9 +109,9 @@ export function keyValueService(
         ],
       },
     ),
-    async executeOperation(bytes, timeoutMs, placedBy, leads, span) {
+    async executeOperation(bytes, timeoutMs, placedBy, leads, span, region) {
       const result = await forwardedOperations.execute(Operation.decode(bytes), {
-        caller: { kind: 'node', placedBy, leads },
+        caller: { kind: 'node', placedBy, leads, region },
         // Leave time for the result to reach the sender before its timeout.
         deadlineMs: env.clock.monotonicMs() + timeoutMs * 0.95,
         isRetry: false,

@@ -17,7 +17,7 @@ import { keyTarget, type Verb } from '../../core/access/permission.ts';
 import type { ClientIntent } from '../../core/causality/coordinated-update.ts';
 import { contextOf } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
-import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import { inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { bucketNameLengthMax, groupLengthMax } from '../../core/layout/record-key.ts';
@@ -79,8 +79,15 @@ export type OperationTable<Names extends OperationName> = {
 export type Caller =
   /** `rights` is `undefined` if the client is unrestricted. */
   | { readonly kind: 'client'; readonly rights: CallerRights | undefined }
-  /** `placedBy` is the sender's map version. `leads` is set if the sender expects this node to be the key's leader. */
-  | { readonly kind: 'node'; readonly placedBy: number; readonly leads?: PassedOn | undefined };
+  | {
+      readonly kind: 'node';
+      /** The sender's map version. */
+      readonly placedBy: number;
+      /** Set if the sender expects this node to be the key's leader. */
+      readonly leads?: PassedOn | undefined;
+      /** The region of the node that the client called. */
+      readonly region?: string | undefined;
+    };
 
 /** Describes how a request arrived. */
 export interface Circumstances {
@@ -127,6 +134,8 @@ export interface OperationDependencies {
   readonly tokens: ContextTokens;
   /** Returns the current map version, for error details. */
   readonly layoutVersion: () => number;
+  /** Returns this node's region, or `undefined` if the cluster has no regions. */
+  readonly region?: () => string | undefined;
   /** The maximum total number of members and fields in a CRDT value. */
   readonly membersMax: number;
   /** `open` enables CRDTs. It rejects with OperationError if any member of the cluster can't store them yet. */
@@ -245,6 +254,12 @@ export class OperationRun<Name extends OperationName> {
     return caller.kind === 'client' ? caller.rights : undefined;
   }
 
+  /** The region of the node that the client called. */
+  get #region(): string | undefined {
+    const { caller } = this.how;
+    return (caller.kind === 'node' ? caller.region : undefined) ?? this.node.region?.();
+  }
+
   /** Validates the request's key. Throws OperationError, as do `read` and `write`. */
   key(key: Key | undefined): NamedKey {
     const named = namedKey(key, this.node.buckets, this.node.limits);
@@ -253,7 +268,7 @@ export class OperationRun<Name extends OperationName> {
   }
 
   read({ bucket, recordKey }: NamedKey, options: ReadOptions | undefined): ReadOperation {
-    const strength = strengthOf(options?.strength, bucket, 'read');
+    const strength = inRegion(strengthOf(options?.strength, bucket, 'read'), this.#region);
     this.#level = strengthText(strength);
     const read: ReadOperation = {
       bucket,
@@ -276,7 +291,7 @@ export class OperationRun<Name extends OperationName> {
     intent: ClientIntent,
     options: WriteOptions | undefined,
   ): WriteOperation {
-    const strength = strengthOf(options?.strength, bucket, 'write');
+    const strength = inRegion(strengthOf(options?.strength, bucket, 'write'), this.#region);
     this.#level = strengthText(strength);
     const durability = durabilityOf(options?.durability ?? 0, bucket);
     const { caller, deadlineMs, isRetry } = this.how;

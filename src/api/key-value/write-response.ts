@@ -29,5 +29,6 @@ export function writeReportMessage(report: WriteReport): PutResponse['report'] {
     replayed: report.replayed,
     coordinator: report.coordinator,
     topologyEpoch: report.layoutVersion,
+    region: report.achieved.region,
   };
 }

@@ -3,6 +3,9 @@
  *
  * A level is met within groups of nodes. A key normally has one group, its N replicas. During a membership change it has two, the
  * old and the new replicas, and the level must be met in each. A node that is in both groups counts in both.
+ *
+ * In a cluster with regions, the local levels narrow each replica set to its local set (`localSetOf`), and EACH_QUORUM splits each
+ * set into one group per region.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -21,11 +24,24 @@ export type ConsistencyLevel =
   | 'linearizable';
 
 /** The consistency that a request asks for: either a named level or a number of replicas from 1 to N. */
-export type Strength =
+export type Strength = (
   | { readonly kind: 'level'; readonly level: ConsistencyLevel }
-  | { readonly kind: 'replicas'; readonly count: number };
+  | { readonly kind: 'replicas'; readonly count: number }
+) & {
+  /** The region of the node that the client called, even if the request was forwarded. Absent if the cluster has no regions. */
+  readonly region?: string | undefined;
+};
+
+export function inRegion(strength: Strength, region: string | undefined): Strength {
+  return region === strength.region ? strength : { ...strength, region };
+}
+
+export function isLocalLevel(strength: Strength): boolean {
+  return strength.kind === 'level' && (strength.level === 'local-one' || strength.level === 'local-quorum');
+}
 
 export function areSameStrengths(one: Strength, other: Strength): boolean {
+  if (one.region !== other.region) return false;
   if (one.kind === 'level') return other.kind === 'level' && one.level === other.level;
   return other.kind === 'replicas' && one.count === other.count;
 }
@@ -34,6 +50,35 @@ export function areSameStrengths(one: Strength, other: Strength): boolean {
 export interface ResponseGroup {
   readonly nodes: readonly NodeId[];
   readonly responses: number;
+  /** Set if the group consists of the replicas in one region. */
+  readonly region?: string | undefined;
+}
+
+/** Returns a node's region. Functions that take a `RegionOf` get `undefined` instead if the cluster has no regions. */
+export type RegionOf = (node: NodeId) => string | undefined;
+
+/** Returns the replicas in the region, or all of them if the region has none. */
+export function localSetOf(
+  replicas: readonly NodeId[],
+  region: string | undefined,
+  regionOf: RegionOf | undefined,
+): readonly NodeId[] {
+  if (regionOf === undefined) return replicas;
+  const local = replicas.filter((node) => regionOf(node) === region);
+  return local.length > 0 ? local : replicas;
+}
+
+type RegionSet = Omit<ResponseGroup, 'responses'>;
+
+function splitByRegion(replicas: readonly NodeId[], regionOf: RegionOf): readonly RegionSet[] {
+  return [...Map.groupBy(replicas, (node) => regionOf(node))].map(([region, nodes]) => ({ region, nodes }));
+}
+
+/** Returns the parts of one replica set that must each meet the level. */
+function setsOf(strength: Strength, replicas: readonly NodeId[], regionOf: RegionOf): readonly RegionSet[] {
+  if (strength.kind === 'level' && strength.level === 'each-quorum') return splitByRegion(replicas, regionOf);
+  const nodes = isLocalLevel(strength) ? localSetOf(replicas, strength.region, regionOf) : replicas;
+  return [nodes === replicas ? { nodes } : { nodes, region: strength.region }];
 }
 
 export type Requirement =
@@ -68,9 +113,17 @@ export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
 }
 
-/** Returns the responses needed to replace a corrupt record. Only the sets that contain the corrupt replica have to respond. */
-export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
-  return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
+/**
+ * Returns the responses needed to replace a corrupt record. Only the groups that contain the corrupt replica have to respond. The
+ * replica may have acknowledged a write as part of a global majority or of its region's majority, so both kinds must be overlapped.
+ */
+export function restoreGroupsOf(
+  owners: readonly (readonly NodeId[])[],
+  regionOf?: RegionOf,
+): readonly ResponseGroup[] {
+  const whole = owners.map((nodes): RegionSet => ({ nodes }));
+  const regional = regionOf === undefined ? [] : owners.flatMap((nodes) => splitByRegion(nodes, regionOf));
+  return [...whole, ...regional].map((set) => ({ ...set, responses: restoreResponsesOf(set.nodes.length) }));
 }
 
 /** Returns response groups that require a majority of each replica set. */
@@ -87,7 +140,9 @@ export function requirementOf(
   strength: Strength,
   owners: readonly (readonly NodeId[])[],
   operation: 'read' | 'write',
+  regionOf?: RegionOf,
 ): Requirement {
+  if (regionOf !== undefined) return regionalRequirementOf(strength, owners, operation, regionOf);
   // Preallocate, because every operation creates this array and a growing array reserves 17 slots.
   const groups = new Array<ResponseGroup>(owners.length);
   let hintCounts = false;
@@ -99,6 +154,19 @@ export function requirementOf(
     hintCounts = needed.hintCounts;
   }
   return { kind: 'required', groups, hintCounts };
+}
+
+function regionalRequirementOf(
+  strength: Strength,
+  owners: readonly (readonly NodeId[])[],
+  operation: 'read' | 'write',
+  regionOf: RegionOf,
+): Requirement {
+  const sets = owners.flatMap((replicas) => setsOf(strength, replicas, regionOf));
+  const replicaSets = sets.map(({ nodes }) => nodes);
+  const requirement = requirementOf(strength, replicaSets, operation);
+  if (requirement.kind === 'invalid') return requirement;
+  return { ...requirement, groups: requirement.groups.map((group, at) => ({ ...group, ...sets[at] })) };
 }
 
 function strengthWithin(strength: Strength, n: number): Strength {
@@ -139,7 +207,7 @@ export function nearestReplicas(
   return lackingGroup(groups, isChosen) === undefined ? chosen : undefined;
 }
 
-/** The maximum number of replicas per key. The limit exists because replica sets are stored as bitmasks. */
+/** The maximum number of replicas per key, 15 old and 15 new ones. The limit exists because replica sets are stored as bitmasks. */
 export const replicasMax = 30;
 export const allBits = -1;
 
@@ -148,7 +216,13 @@ export function bitsOfGroups(
   groups: readonly ResponseGroup[],
   order: readonly NodeId[],
 ): readonly number[] | undefined {
-  return groups.length === 1 ? undefined : groups.map((group) => bitsOfGroup(group, order));
+  if (groups.length === 1 && containsAll(groups[0] as ResponseGroup, order)) return undefined;
+  return groups.map((group) => bitsOfGroup(group, order));
+}
+
+function containsAll({ nodes }: ResponseGroup, others: readonly NodeId[]): boolean {
+  if (nodes !== others) for (const node of others) if (!nodes.includes(node)) return false;
+  return true;
 }
 
 function bitsOfGroup({ nodes }: ResponseGroup, order: readonly NodeId[]): number {
@@ -203,7 +277,7 @@ export function responsesNeeded(strength: Strength, n: number, operation: 'read'
       return atMost(2, n, 'TWO');
     case 'three':
       return atMost(3, n, 'THREE');
-    // Kindred has a single data center, so these three levels are equivalent.
+    // These levels differ only in the sets that `requirementOf` applies them to.
     case 'quorum':
     case 'local-quorum':
     case 'each-quorum':

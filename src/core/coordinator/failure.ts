@@ -8,7 +8,9 @@ import type { NodeId } from '../identity.ts';
 import {
   countIn,
   type InvalidLevel,
+  inRegion,
   lackingGroup,
+  type RegionOf,
   type Requirement,
   type ResponseGroup,
   requirementOf,
@@ -60,6 +62,8 @@ export type Failure =
       readonly kind: 'not-enough-replicas';
       readonly required: number;
       readonly alive: number;
+      /** Set if the counts refer to the replicas in one region. */
+      readonly region?: string | undefined;
       /** An explanation of the cause and how to fix it. Set only if retrying won't help. */
       readonly advice?: string | undefined;
     }
@@ -69,6 +73,8 @@ export type Failure =
       readonly outcome: WriteOutcome;
       /** False if the key doesn't store this request's ID, so GetWriteOutcome can't find it. */
       readonly isIdKept?: boolean;
+      /** Set if `required` and `answered` refer to the replicas in one region. */
+      readonly region?: string | undefined;
       readonly required: number;
       readonly alive: number;
       readonly answered: number;
@@ -161,7 +167,26 @@ export function tooFewUp(
   const lacking = lackingGroup(groups, isUp);
   if (lacking === undefined) return undefined;
   const alive = countIn(lacking, isUp);
-  return new OperationError({ kind: 'not-enough-replicas', required: lacking.responses, alive });
+  return notEnoughReplicas(lacking, alive);
+}
+
+export function notEnoughReplicas(
+  { responses: required, region }: ResponseGroup,
+  alive: number,
+): OperationError {
+  const failure = { kind: 'not-enough-replicas', required, alive } as const;
+  return new OperationError(region === undefined ? failure : { ...failure, region });
+}
+
+/** The responses that a group requires and has received. */
+export interface Shortfall {
+  readonly required: number;
+  readonly answered: number;
+  readonly region?: string | undefined;
+}
+
+export function shortfallOf({ responses: required, region }: ResponseGroup, answered: number): Shortfall {
+  return region === undefined ? { required, answered } : { required, answered, region };
 }
 
 type UnmetLevel = Omit<Extract<Failure, { readonly kind: 'quorum-timeout' | 'replica-failure' }>, 'kind'>;
@@ -172,14 +197,29 @@ export function unmetLevel(responses: UnmetLevel): OperationError {
   return new OperationError({ kind: timedOut ? 'quorum-timeout' : 'replica-failure', ...responses });
 }
 
+/** A key's replica sets, as one node sees them. */
+export interface ReplicaSets {
+  /** The consistency level must be met in each set. */
+  readonly owners: readonly (readonly NodeId[])[];
+  /** `undefined` if the cluster has no regions. */
+  readonly regionOf: RegionOf | undefined;
+  /** This node's region. It applies to requests that name no region, such as those that began before the cluster had regions. */
+  readonly region: string | undefined;
+}
+
 /** Like `requirementOf`, but throws an OperationError that names `field` if the level is invalid. */
 export function requireLevel(
   strength: Strength,
-  owners: readonly (readonly NodeId[])[],
+  { owners, regionOf, region }: ReplicaSets,
   operation: 'read' | 'write',
   field = 'options.consistency',
 ): Exclude<Requirement, InvalidLevel> {
-  const requirement = requirementOf(strength, owners, operation);
+  const requirement = requirementOf(
+    inRegion(strength, strength.region ?? region),
+    owners,
+    operation,
+    regionOf,
+  );
   if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
   return requirement;
 }

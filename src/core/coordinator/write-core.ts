@@ -10,7 +10,7 @@ import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
 import { allBits, bitsOfGroups, countBits, type ResponseGroup, replicasMax } from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
-import { type OperationError, unmetLevel } from './failure.ts';
+import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from './failure.ts';
 
 export type WriteStep =
   | { readonly kind: 'wait' }
@@ -169,14 +169,14 @@ export class WriteCore {
   }
 
   /** The counts of the first group that is short of responses. If no group is short, the first group's counts. */
-  get shortfall(): { readonly required: number; readonly answered: number } {
+  get shortfall(): Shortfall {
     const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
-    let shortfall: { readonly required: number; readonly answered: number } | undefined;
-    for (const [at, { responses }] of groups.entries()) {
+    let shortfall: Shortfall | undefined;
+    for (const [at, group] of groups.entries()) {
       const responded = countBits(heldBits & this.#bitsOfGroup(at));
-      if (responded < responses) return { required: responses, answered: responded };
-      shortfall ??= { required: responses, answered: responded };
+      if (responded < group.responses) return shortfallOf(group, responded);
+      shortfall ??= shortfallOf(group, responded);
     }
     assert(shortfall !== undefined, 'a level must have at least one group');
     return shortfall;

@@ -28,6 +28,7 @@ export function wireKeyValue(
       storedBytes,
       buckets: layout.buckets,
       layoutVersion: () => layout.version,
+      region: () => layout.region,
     },
     { ...timeouts, limits, pipelineOperationsMax: limits.pipelineOperationsMax },
   );

@@ -102,6 +102,8 @@ export class CoordinatedCluster {
       version: 4,
       serving: 4,
       partitions: 64,
+      region: undefined,
+      regionOf: () => undefined,
       ownerClassOf: () => stableOwnerClass(nodes.length),
       ownersOf: () => partitionOwners(nodes, undefined, undefined),
       placementFor: () => ({ preferenceList: () => all.map(nodeId) }),

@@ -27,6 +27,12 @@ export interface ExportRequest {
    * export from the beginning.
    */
   resumeToken: Uint8Array;
+  /**
+   * Whether to read at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local export works while other regions are
+   * unreachable, but it omits their writes that have not arrived yet. This field has no effect on a linearizable bucket
+   * or in a cluster without regions. Default: false.
+   */
+  local?: boolean | undefined;
 }
 
 /**
@@ -123,7 +129,7 @@ export interface ImportFailure {
 }
 
 function createBaseExportRequest(): ExportRequest {
-  return { range: undefined, resumeToken: noBytes };
+  return { range: undefined, resumeToken: noBytes, local: undefined };
 }
 
 export const ExportRequest: MessageFns<ExportRequest> = {
@@ -133,6 +139,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     }
     if (message.resumeToken.length !== 0) {
       writer.uint32(18).bytes(message.resumeToken);
+    }
+    if (message.local !== undefined) {
+      writer.uint32(24).bool(message.local);
     }
     return writer;
   },
@@ -166,6 +175,14 @@ export const ExportRequest: MessageFns<ExportRequest> = {
             message.resumeToken = reader.bytes();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.local = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -186,6 +203,7 @@ export const ExportRequest: MessageFns<ExportRequest> = {
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
         : noBytes,
+      local: isSet(object.local) ? globalThis.Boolean(object.local) : undefined,
     };
   },
 
@@ -196,6 +214,9 @@ export const ExportRequest: MessageFns<ExportRequest> = {
     }
     if (message.resumeToken.length !== 0) {
       obj.resumeToken = base64FromBytes(message.resumeToken);
+    }
+    if (message.local !== undefined) {
+      obj.local = message.local;
     }
     return obj;
   },
@@ -209,6 +230,7 @@ export const ExportRequest: MessageFns<ExportRequest> = {
       ? KeyRange.fromPartial(object.range)
       : undefined;
     message.resumeToken = object.resumeToken ?? noBytes;
+    message.local = object.local ?? undefined;
     return message;
   },
 };

@@ -50,7 +50,15 @@ export interface StartDeleteRequest {
    * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
    * deletes keys regardless of when they were written.
    */
-  writtenBefore: Timestamp | undefined;
+  writtenBefore:
+    | Timestamp
+    | undefined;
+  /**
+   * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
+   */
+  local?: boolean | undefined;
 }
 
 /** The result of starting a range deletion. */
@@ -405,7 +413,14 @@ export const StartRepairResponse: MessageFns<StartRepairResponse> = {
 };
 
 function createBaseStartDeleteRequest(): StartDeleteRequest {
-  return { range: undefined, wholeBucket: false, dryRun: false, keysPerSecondMax: 0, writtenBefore: undefined };
+  return {
+    range: undefined,
+    wholeBucket: false,
+    dryRun: false,
+    keysPerSecondMax: 0,
+    writtenBefore: undefined,
+    local: undefined,
+  };
 }
 
 export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
@@ -424,6 +439,9 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
     }
     if (message.writtenBefore !== undefined) {
       Timestamp.encode(message.writtenBefore, writer.uint32(42).fork()).join();
+    }
+    if (message.local !== undefined) {
+      writer.uint32(48).bool(message.local);
     }
     return writer;
   },
@@ -481,6 +499,14 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
             message.writtenBefore = Timestamp.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.local = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -516,6 +542,7 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
         : isSet(object.written_before)
         ? fromJsonTimestamp(object.written_before)
         : undefined,
+      local: isSet(object.local) ? globalThis.Boolean(object.local) : undefined,
     };
   },
 
@@ -536,6 +563,9 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
     if (message.writtenBefore !== undefined) {
       obj.writtenBefore = fromTimestamp(message.writtenBefore).toISOString();
     }
+    if (message.local !== undefined) {
+      obj.local = message.local;
+    }
     return obj;
   },
 
@@ -553,6 +583,7 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
     message.writtenBefore = (object.writtenBefore !== undefined && object.writtenBefore !== null)
       ? Timestamp.fromPartial(object.writtenBefore)
       : undefined;
+    message.local = object.local ?? undefined;
     return message;
   },
 };

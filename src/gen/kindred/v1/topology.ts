@@ -208,6 +208,8 @@ export interface ReplicaPlace {
   home: boolean;
   /** The state of the node as the responding node sees it. */
   state: NodeState;
+  /** The node's region. It is unset if the cluster has no regions. */
+  region?: string | undefined;
 }
 
 /** A request for the placement table of one bucket. */
@@ -217,6 +219,12 @@ export interface GetPlacementRequest {
    * bucket.
    */
   bucket: string;
+  /**
+   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+   * bucket always covers all regions. Default: false.
+   */
+  allRegions?: boolean | undefined;
 }
 
 /** The placement table of one bucket. */
@@ -225,7 +233,7 @@ export interface GetPlacementResponse {
   topologyEpoch: number;
   /**
    * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-   * node.
+   * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
    */
   hash: string;
   /**
@@ -233,9 +241,9 @@ export interface GetPlacementResponse {
    * 2^`partition_bits` partitions.
    */
   partitionBits: number;
-  /** The replication factor (N), at least 1. */
+  /** The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty. */
   replication: number;
-  /** All nodes, sorted by ID. */
+  /** All nodes in the regions that the table covers, sorted by ID. */
   nodes: PlacementNode[];
   /**
    * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
@@ -250,6 +258,8 @@ export interface PlacementNode {
   id: string;
   /** The gRPC address for clients, as `host:port`. */
   address: string;
+  /** The node's region. It is unset if the cluster has no regions. */
+  region?: string | undefined;
 }
 
 function createBaseNode(): Node {
@@ -1188,7 +1198,7 @@ export const LocateResponse: MessageFns<LocateResponse> = {
 };
 
 function createBaseReplicaPlace(): ReplicaPlace {
-  return { nodeId: "", home: false, state: 0 };
+  return { nodeId: "", home: false, state: 0, region: undefined };
 }
 
 export const ReplicaPlace: MessageFns<ReplicaPlace> = {
@@ -1201,6 +1211,9 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
     }
     if (message.state !== 0) {
       writer.uint32(24).int32(message.state);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(34).string(message.region);
     }
     return writer;
   },
@@ -1242,6 +1255,14 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
             message.state = reader.int32() as any;
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1263,6 +1284,7 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
         : "",
       home: isSet(object.home) ? globalThis.Boolean(object.home) : false,
       state: isSet(object.state) ? nodeStateFromJSON(object.state) : 0,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -1277,6 +1299,9 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
     if (message.state !== 0) {
       obj.state = nodeStateToJSON(message.state);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -1288,18 +1313,22 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
     message.nodeId = object.nodeId ?? "";
     message.home = object.home ?? false;
     message.state = object.state ?? 0;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
 
 function createBaseGetPlacementRequest(): GetPlacementRequest {
-  return { bucket: "" };
+  return { bucket: "", allRegions: undefined };
 }
 
 export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
   encode(message: GetPlacementRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.bucket !== "") {
       writer.uint32(10).string(message.bucket);
+    }
+    if (message.allRegions !== undefined) {
+      writer.uint32(16).bool(message.allRegions);
     }
     return writer;
   },
@@ -1325,6 +1354,14 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
             message.bucket = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.allRegions = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1338,13 +1375,23 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
   },
 
   fromJSON(object: any): GetPlacementRequest {
-    return { bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "" };
+    return {
+      bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
+      allRegions: isSet(object.allRegions)
+        ? globalThis.Boolean(object.allRegions)
+        : isSet(object.all_regions)
+        ? globalThis.Boolean(object.all_regions)
+        : undefined,
+    };
   },
 
   toJSON(message: GetPlacementRequest): unknown {
     const obj: any = {};
     if (message.bucket !== "") {
       obj.bucket = message.bucket;
+    }
+    if (message.allRegions !== undefined) {
+      obj.allRegions = message.allRegions;
     }
     return obj;
   },
@@ -1355,6 +1402,7 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
   fromPartial(object: DeepPartial<GetPlacementRequest>): GetPlacementRequest {
     const message = createBaseGetPlacementRequest();
     message.bucket = object.bucket ?? "";
+    message.allRegions = object.allRegions ?? undefined;
     return message;
   },
 };
@@ -1531,7 +1579,7 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
 };
 
 function createBasePlacementNode(): PlacementNode {
-  return { id: "", address: "" };
+  return { id: "", address: "", region: undefined };
 }
 
 export const PlacementNode: MessageFns<PlacementNode> = {
@@ -1541,6 +1589,9 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     }
     if (message.address !== "") {
       writer.uint32(18).string(message.address);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(26).string(message.region);
     }
     return writer;
   },
@@ -1574,6 +1625,14 @@ export const PlacementNode: MessageFns<PlacementNode> = {
             message.address = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1590,6 +1649,7 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     return {
       id: isSet(object.id) ? globalThis.String(object.id) : "",
       address: isSet(object.address) ? globalThis.String(object.address) : "",
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -1601,6 +1661,9 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     if (message.address !== "") {
       obj.address = message.address;
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -1611,6 +1674,7 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     const message = createBasePlacementNode();
     message.id = object.id ?? "";
     message.address = object.address ?? "";
+    message.region = object.region ?? undefined;
     return message;
   },
 };

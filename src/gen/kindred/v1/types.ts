@@ -23,8 +23,10 @@ export const protobufFileName = "kindred/v1/types.proto";
  * both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
  * (`INVALID_REQUEST`).
  *
- * Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
- * `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
+ * In a cluster with regions, N is the total over all regions. The region of a request is that of the node that the
+ * client called. The request's local replicas are the key's replicas in that region, or all of its replicas if the
+ * region has none. In a cluster without regions, `LOCAL_ONE` is the same as `ONE`, and both `LOCAL_QUORUM` and
+ * `EACH_QUORUM` are the same as `QUORUM`.
  */
 export const ConsistencyLevel = {
   /** CONSISTENCY_LEVEL_UNSPECIFIED - Uses `Bucket.default_read` or `Bucket.default_write`. */
@@ -47,11 +49,18 @@ export const ConsistencyLevel = {
   CONSISTENCY_LEVEL_QUORUM: 5,
   /** CONSISTENCY_LEVEL_ALL - All N replicas. */
   CONSISTENCY_LEVEL_ALL: 6,
-  /** CONSISTENCY_LEVEL_LOCAL_ONE - One replica in the coordinator's data center. */
+  /** CONSISTENCY_LEVEL_LOCAL_ONE - One of the local replicas. */
   CONSISTENCY_LEVEL_LOCAL_ONE: 7,
-  /** CONSISTENCY_LEVEL_LOCAL_QUORUM - A majority of the replicas in the coordinator's data center. */
+  /**
+   * CONSISTENCY_LEVEL_LOCAL_QUORUM - A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+   * don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+   * set `ReadOptions.min_context`.
+   */
   CONSISTENCY_LEVEL_LOCAL_QUORUM: 8,
-  /** CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every data center. */
+  /**
+   * CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+   * with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
+   */
   CONSISTENCY_LEVEL_EACH_QUORUM: 9,
   /**
    * CONSISTENCY_LEVEL_LINEARIZABLE - The operation takes effect at a single instant between its request and its response. Every operation in a
@@ -1052,6 +1061,11 @@ export interface ReadReport {
   coordinator: string;
   /** The map version that determined which replicas were queried. */
   topologyEpoch: number;
+  /**
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   */
+  region?: string | undefined;
 }
 
 /** The replication status of a write at the time of the response. Replication to all N replicas continues afterward. */
@@ -1079,6 +1093,11 @@ export interface WriteReport {
   coordinator: string;
   /** The map version that determined which replicas received the write. */
   topologyEpoch: number;
+  /**
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   */
+  region?: string | undefined;
 }
 
 /**
@@ -1124,6 +1143,11 @@ export interface ErrorDetail {
    * empty.
    */
   field: string;
+  /**
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   */
+  region?: string | undefined;
 }
 
 /** The failure of one replica during a request. */
@@ -2830,6 +2854,7 @@ function createBaseReadReport(): ReadReport {
     repairStarted: false,
     coordinator: "",
     topologyEpoch: 0,
+    region: undefined,
   };
 }
 
@@ -2855,6 +2880,9 @@ export const ReadReport: MessageFns<ReadReport> = {
     }
     if (message.topologyEpoch !== 0) {
       writer.uint32(56).uint64(message.topologyEpoch);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(66).string(message.region);
     }
     return writer;
   },
@@ -2928,6 +2956,14 @@ export const ReadReport: MessageFns<ReadReport> = {
             message.topologyEpoch = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2969,6 +3005,7 @@ export const ReadReport: MessageFns<ReadReport> = {
         : isSet(object.topology_epoch)
         ? globalThis.Number(object.topology_epoch)
         : 0,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -2995,6 +3032,9 @@ export const ReadReport: MessageFns<ReadReport> = {
     if (message.topologyEpoch !== 0) {
       obj.topologyEpoch = Math.round(message.topologyEpoch);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -3010,12 +3050,22 @@ export const ReadReport: MessageFns<ReadReport> = {
     message.repairStarted = object.repairStarted ?? false;
     message.coordinator = object.coordinator ?? "";
     message.topologyEpoch = object.topologyEpoch ?? 0;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
 
 function createBaseWriteReport(): WriteReport {
-  return { achieved: 0, acked: 0, hinted: 0, synced: 0, replayed: false, coordinator: "", topologyEpoch: 0 };
+  return {
+    achieved: 0,
+    acked: 0,
+    hinted: 0,
+    synced: 0,
+    replayed: false,
+    coordinator: "",
+    topologyEpoch: 0,
+    region: undefined,
+  };
 }
 
 export const WriteReport: MessageFns<WriteReport> = {
@@ -3040,6 +3090,9 @@ export const WriteReport: MessageFns<WriteReport> = {
     }
     if (message.topologyEpoch !== 0) {
       writer.uint32(56).uint64(message.topologyEpoch);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(66).string(message.region);
     }
     return writer;
   },
@@ -3113,6 +3166,14 @@ export const WriteReport: MessageFns<WriteReport> = {
             message.topologyEpoch = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3138,6 +3199,7 @@ export const WriteReport: MessageFns<WriteReport> = {
         : isSet(object.topology_epoch)
         ? globalThis.Number(object.topology_epoch)
         : 0,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -3164,6 +3226,9 @@ export const WriteReport: MessageFns<WriteReport> = {
     if (message.topologyEpoch !== 0) {
       obj.topologyEpoch = Math.round(message.topologyEpoch);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -3179,6 +3244,7 @@ export const WriteReport: MessageFns<WriteReport> = {
     message.replayed = object.replayed ?? false;
     message.coordinator = object.coordinator ?? "";
     message.topologyEpoch = object.topologyEpoch ?? 0;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
@@ -3196,6 +3262,7 @@ function createBaseErrorDetail(): ErrorDetail {
     topologyEpoch: 0,
     context: noBytes,
     field: "",
+    region: undefined,
   };
 }
 
@@ -3233,6 +3300,9 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     }
     if (message.field !== "") {
       writer.uint32(90).string(message.field);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(98).string(message.region);
     }
     return writer;
   },
@@ -3338,6 +3408,14 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
             message.field = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3381,6 +3459,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
         : 0,
       context: isSet(object.context) ? bytesFromBase64(object.context) : noBytes,
       field: isSet(object.field) ? globalThis.String(object.field) : "",
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -3419,6 +3498,9 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     if (message.field !== "") {
       obj.field = message.field;
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -3440,6 +3522,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     message.topologyEpoch = object.topologyEpoch ?? 0;
     message.context = object.context ?? noBytes;
     message.field = object.field ?? "";
+    message.region = object.region ?? undefined;
     return message;
   },
 };

@@ -335,6 +335,8 @@ export interface MergeRecord {
 export interface ForwardedOperation {
   /** An encoded kindred.v1.Operation. */
   operation: Uint8Array;
+  /** The region of the node that the client called. Local consistency levels refer to it. Unset without regions. */
+  region?: string | undefined;
 }
 
 /** Searches the versions of a key for the write with a request ID. */
@@ -3264,13 +3266,16 @@ export const MergeRecord: MessageFns<MergeRecord> = {
 };
 
 function createBaseForwardedOperation(): ForwardedOperation {
-  return { operation: noBytes };
+  return { operation: noBytes, region: undefined };
 }
 
 export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   encode(message: ForwardedOperation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.operation.length !== 0) {
       writer.uint32(10).bytes(message.operation);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(18).string(message.region);
     }
     return writer;
   },
@@ -3296,6 +3301,14 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
             message.operation = reader.bytes();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3309,13 +3322,19 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   },
 
   fromJSON(object: any): ForwardedOperation {
-    return { operation: isSet(object.operation) ? bytesFromBase64(object.operation) : noBytes };
+    return {
+      operation: isSet(object.operation) ? bytesFromBase64(object.operation) : noBytes,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+    };
   },
 
   toJSON(message: ForwardedOperation): unknown {
     const obj: any = {};
     if (message.operation.length !== 0) {
       obj.operation = base64FromBytes(message.operation);
+    }
+    if (message.region !== undefined) {
+      obj.region = message.region;
     }
     return obj;
   },
@@ -3326,6 +3345,7 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   fromPartial(object: DeepPartial<ForwardedOperation>): ForwardedOperation {
     const message = createBaseForwardedOperation();
     message.operation = object.operation ?? noBytes;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
