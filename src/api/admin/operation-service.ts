@@ -76,6 +76,9 @@ export function operationService(dependencies: OperationServiceDependencies): Se
       async startDelete(request) {
         return { operation: operationMessage(startDelete(dependencies, request), self) };
       },
+      async startBarrier() {
+        throw new OperationError({ kind: 'draining' });
+      },
       async getOperation({ id }) {
         return { operation: operationMessage(found(id), self) };
       },
@@ -94,6 +97,7 @@ export function operationService(dependencies: OperationServiceDependencies): Se
     {
       startRepair: onBucketOrAll('operate'),
       startDelete: deletePermission,
+      startBarrier: onCluster('operate'),
       getOperation: followPermission,
       listOperations: onCluster('inspect'),
       cancelOperation: onCluster('operate'),

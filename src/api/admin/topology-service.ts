@@ -186,7 +186,7 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
   return {
     id,
     address: addresses.client,
-    datacenter: '',
+    datacenter: member.region ?? '',
     zone: member.zone,
     state: states[view.state],
     tokens: includeTokens ? tokensOf(member, dependencies.hash64) : [],

@@ -84,7 +84,7 @@ export interface Node {
   id: string;
   /** The gRPC address for clients, as `host:port`. */
   address: string;
-  /** The data center of the node. It is empty if none is configured. */
+  /** The region of the node. It is empty if the cluster has no regions. */
   datacenter: string;
   /**
    * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
@@ -166,7 +166,39 @@ export interface GetTopologyRequest {
 /** The requested topology. */
 export interface GetTopologyResponse {
   /** The current topology. */
-  topology: Topology | undefined;
+  topology:
+    | Topology
+    | undefined;
+  /**
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   */
+  regionStatus?: RegionStatus | undefined;
+}
+
+/** A node's region, and how far the node may be behind the other regions. */
+export interface RegionStatus {
+  /** The region of the node. */
+  region: string;
+  /**
+   * One entry for each other region that stores any of the node's keys, sorted by region. The list is empty if the node
+   * shares no keys with another region.
+   */
+  lags: RegionLag[];
+  /** Whether the node is ready for requests, as its readiness check reports. */
+  ready: boolean;
+}
+
+/** An upper bound on how far a node is behind another region. */
+export interface RegionLag {
+  /** The source region. */
+  fromRegion: string;
+  /**
+   * For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
+   * this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
+   * yet, for example after a restart. Treat an unset value as infinite.
+   */
+  lag: Duration | undefined;
 }
 
 /** A request to watch the topology. */
@@ -813,13 +845,16 @@ export const GetTopologyRequest: MessageFns<GetTopologyRequest> = {
 };
 
 function createBaseGetTopologyResponse(): GetTopologyResponse {
-  return { topology: undefined };
+  return { topology: undefined, regionStatus: undefined };
 }
 
 export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
   encode(message: GetTopologyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.topology !== undefined) {
       Topology.encode(message.topology, writer.uint32(10).fork()).join();
+    }
+    if (message.regionStatus !== undefined) {
+      RegionStatus.encode(message.regionStatus, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -845,6 +880,14 @@ export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
             message.topology = Topology.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.regionStatus = RegionStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -858,13 +901,23 @@ export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
   },
 
   fromJSON(object: any): GetTopologyResponse {
-    return { topology: isSet(object.topology) ? Topology.fromJSON(object.topology) : undefined };
+    return {
+      topology: isSet(object.topology) ? Topology.fromJSON(object.topology) : undefined,
+      regionStatus: isSet(object.regionStatus)
+        ? RegionStatus.fromJSON(object.regionStatus)
+        : isSet(object.region_status)
+        ? RegionStatus.fromJSON(object.region_status)
+        : undefined,
+    };
   },
 
   toJSON(message: GetTopologyResponse): unknown {
     const obj: any = {};
     if (message.topology !== undefined) {
       obj.topology = Topology.toJSON(message.topology);
+    }
+    if (message.regionStatus !== undefined) {
+      obj.regionStatus = RegionStatus.toJSON(message.regionStatus);
     }
     return obj;
   },
@@ -877,6 +930,199 @@ export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
     message.topology = (object.topology !== undefined && object.topology !== null)
       ? Topology.fromPartial(object.topology)
       : undefined;
+    message.regionStatus = (object.regionStatus !== undefined && object.regionStatus !== null)
+      ? RegionStatus.fromPartial(object.regionStatus)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRegionStatus(): RegionStatus {
+  return { region: "", lags: [], ready: false };
+}
+
+export const RegionStatus: MessageFns<RegionStatus> = {
+  encode(message: RegionStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.region !== "") {
+      writer.uint32(10).string(message.region);
+    }
+    for (const v of message.lags) {
+      RegionLag.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.ready !== false) {
+      writer.uint32(24).bool(message.ready);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.lags.push(RegionLag.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ready = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionStatus {
+    return {
+      region: isSet(object.region) ? globalThis.String(object.region) : "",
+      lags: globalThis.Array.isArray(object?.lags) ? object.lags.map((e: any) => RegionLag.fromJSON(e)) : [],
+      ready: isSet(object.ready) ? globalThis.Boolean(object.ready) : false,
+    };
+  },
+
+  toJSON(message: RegionStatus): unknown {
+    const obj: any = {};
+    if (message.region !== "") {
+      obj.region = message.region;
+    }
+    if (message.lags?.length) {
+      obj.lags = message.lags.map((e) => RegionLag.toJSON(e));
+    }
+    if (message.ready !== false) {
+      obj.ready = message.ready;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionStatus>): RegionStatus {
+    return RegionStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionStatus>): RegionStatus {
+    const message = createBaseRegionStatus();
+    message.region = object.region ?? "";
+    message.lags = object.lags?.map((e) => RegionLag.fromPartial(e)) || [];
+    message.ready = object.ready ?? false;
+    return message;
+  },
+};
+
+function createBaseRegionLag(): RegionLag {
+  return { fromRegion: "", lag: undefined };
+}
+
+export const RegionLag: MessageFns<RegionLag> = {
+  encode(message: RegionLag, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.fromRegion !== "") {
+      writer.uint32(10).string(message.fromRegion);
+    }
+    if (message.lag !== undefined) {
+      Duration.encode(message.lag, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionLag {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionLag();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.fromRegion = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.lag = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionLag {
+    return {
+      fromRegion: isSet(object.fromRegion)
+        ? globalThis.String(object.fromRegion)
+        : isSet(object.from_region)
+        ? globalThis.String(object.from_region)
+        : "",
+      lag: isSet(object.lag) ? Duration.fromJSON(object.lag) : undefined,
+    };
+  },
+
+  toJSON(message: RegionLag): unknown {
+    const obj: any = {};
+    if (message.fromRegion !== "") {
+      obj.fromRegion = message.fromRegion;
+    }
+    if (message.lag !== undefined) {
+      obj.lag = Duration.toJSON(message.lag);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionLag>): RegionLag {
+    return RegionLag.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionLag>): RegionLag {
+    const message = createBaseRegionLag();
+    message.fromRegion = object.fromRegion ?? "";
+    message.lag = (object.lag !== undefined && object.lag !== null) ? Duration.fromPartial(object.lag) : undefined;
     return message;
   },
 };
