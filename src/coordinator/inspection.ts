@@ -2,7 +2,7 @@
 
 import { MalformedError } from '../core/binary.ts';
 import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import type { ReplicaFailure } from '../core/coordinator/failure.ts';
+import { type ReplicaFailure, type Shortfall, shortfallOf } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
 import { crc32 } from '../env/crc32.ts';
@@ -62,8 +62,7 @@ export type FoundWrite =
   | WriteOutcomeResult
   | {
       readonly kind: 'unmet';
-      readonly required: number;
-      readonly answered: number;
+      readonly shortfall: Shortfall;
       readonly failures: readonly ReplicaFailure[];
     };
 
@@ -91,10 +90,12 @@ export function findWrite(
         const hasResponded = (node: NodeId): boolean => unseen.has(node);
         const lacking = lackingGroup(groups, hasResponded);
         if (lacking === undefined) resolve({ kind: 'not-seen' });
-        else {
-          const responded = countIn(lacking, hasResponded);
-          resolve({ kind: 'unmet', required: lacking.responses, answered: responded, failures });
-        }
+        else
+          resolve({
+            kind: 'unmet',
+            shortfall: shortfallOf(lacking, countIn(lacking, hasResponded)),
+            failures,
+          });
       };
       client.find(recordKey, requestId, timeoutMs, found, placedBy);
     }

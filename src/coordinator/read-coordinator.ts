@@ -3,8 +3,12 @@
 import { MalformedError } from '../core/binary.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import {
+  inRegion,
+  isLocalLevel,
   lackingGroup,
   mostResponses,
+  nearestReplicas,
+  nodesWithin,
   quorumOf,
   type Strength,
 } from '../core/coordinator/consistency-level.ts';
@@ -69,7 +73,7 @@ export class ReadCoordinator {
     const levels: Strength[] = [strength];
     const attempts = [wanted];
     for (const level of operation.fallback) {
-      const weaker: Strength = { kind: 'level', level };
+      const weaker = inRegion({ kind: 'level', level }, strength.region);
       levels.push(weaker);
       attempts.push(attemptOf(weaker, placed));
     }
@@ -82,12 +86,14 @@ export class ReadCoordinator {
       return await this.read(operation);
     if (result.kind !== 'answer') {
       // A failed read also triggers repair. Otherwise a corrupt record that is only read at ALL would never be repaired.
-      if (result.core.behind().length > 0) repairs.later(bucket, recordKey);
+      if (result.core.behind().length > 0)
+        repairs.later(bucket, recordKey, repairScope(strength, result.core));
       throw readFailure(result.kind, result.core, candidates.length);
     }
 
     const { core, record, repairStarted } = result;
     const blocking = (attempts[first + result.attempt] as ReadAttempt).blockingRepair;
+    const achieved = levels[first + result.attempt] as Strength;
     const behind = core.behind();
     if (repairStarted) metrics.readRepairs.add();
     checkSiblings(this.#deps, bucket, recordKey, record);
@@ -95,11 +101,11 @@ export class ReadCoordinator {
       (!blocking && env.random.fraction() < this.#options.repairChance) ||
       // This fault injection is safe because a repair only merges data that the replicas already have.
       env.rarePath('repair-needlessly');
-    if (behind.length > 0 || checkAll) repairs.later(bucket, recordKey);
+    if (behind.length > 0 || checkAll) repairs.later(bucket, recordKey, repairScope(achieved, core));
     return {
       record,
       report: {
-        achieved: levels[first + result.attempt] as Strength,
+        achieved,
         asked: core.asked,
         answered: core.answered,
         agreed: core.agreed,
@@ -129,7 +135,7 @@ export class ReadCoordinator {
     const { record } = copy;
     checkSiblings(this.#deps, bucket, recordKey, record);
     const mayDiffer = replicas.length > 1 && env.random.fraction() < this.#options.repairChance;
-    if (mayDiffer || env.rarePath('repair-needlessly')) repairs.later(bucket, recordKey);
+    if (mayDiffer || env.rarePath('repair-needlessly')) repairs.later(bucket, recordKey, strength);
     return {
       record,
       report: {
@@ -150,25 +156,28 @@ export class ReadCoordinator {
     const placed = lists.place(bucket.name, recordKey);
     const { homes: replicas, layoutVersion } = placed;
     const { groups } = attemptOf(strength, placed);
-    const candidates = lists.up(replicas);
+    // The lookup waits for every replica that it queries, so a local level must leave out the other regions.
+    const candidates = lists.up(
+      placed.regionOf && isLocalLevel(strength) ? nodesWithin(groups, replicas) : replicas,
+    );
     const lacking = tooFewUp(groups, (node) => candidates.includes(node));
     if (lacking !== undefined) throw lacking;
     const timeoutMs = Math.max(1, deadlineMs - env.clock.monotonicMs());
     const key = { recordKey, placedBy: layoutVersion };
     const found = await findWrite(candidates.map(clientOf), key, requestId, groups, timeoutMs);
     if (found.kind === 'unmet') {
-      const { required, answered, failures } = found;
+      const { shortfall, failures } = found;
       const isMisplaced = failures.some((failure) => failure.reason === 'wrong-layout');
       if (isMisplaced && (await lists.waitForNewerMap(placed, deadlineMs)))
         return await this.findWrite(operation, requestId);
-      throw unmetLevel({ outcome: 'not-a-write', required, alive: candidates.length, answered, failures });
+      throw unmetLevel({ outcome: 'not-a-write', ...shortfall, alive: candidates.length, failures });
     }
     return found;
   }
 
   #run(
     operation: ReadOperation,
-    { layoutVersion }: Placed,
+    { layoutVersion, regionOf }: Placed,
     candidates: readonly NodeId[],
     attempts: readonly ReadAttempt[],
   ): Promise<ReadRunResult> {
@@ -183,19 +192,23 @@ export class ReadCoordinator {
         attempts,
         minContext: operation.minContext,
         deadlineMs: operation.deadlineMs,
-        hedgeAfterMs: this.#hedgeAfterMs(candidates, mostResponses((attempts[0] as ReadAttempt).groups)),
+        hedgeAfterMs: this.#hedgeAfterMs(candidates, attempts[0] as ReadAttempt, regionOf !== undefined),
       };
       new ReadRun(this.#runDeps, options, resolve).start();
     });
   }
 
-  #hedgeAfterMs(candidates: readonly NodeId[], required: number): number | undefined {
+  #hedgeAfterMs(up: readonly NodeId[], { groups }: ReadAttempt, hasRegions: boolean): number | undefined {
     const { hedgeFactor, hedgeMsMin } = this.#options;
+    // With regions, the nearest replicas overall aren't necessarily the ones that the level needs.
+    const candidates = hasRegions ? nodesWithin(groups, up) : up;
+    const asked = hasRegions ? nearestReplicas(groups, candidates) : undefined;
+    const required = asked?.length ?? mostResponses(groups);
     // Don't hedge if hedging is disabled or there is no spare replica.
     if (hedgeFactor === 0 || candidates.length <= required) return undefined;
     // This fault injection is safe because extra responses can only add information.
     if (this.#deps.env.rarePath('hedge-at-once')) return 0;
-    const usual = this.#deps.lists.usualMs(candidates.slice(0, required));
+    const usual = this.#deps.lists.usualMs(asked ?? candidates.slice(0, required));
     return usual === undefined ? undefined : Math.max(hedgeMsMin, usual * hedgeFactor);
   }
 }
@@ -230,15 +243,20 @@ function attemptOf(strength: Strength, placed: Placed): ReadAttempt {
   };
 }
 
+/** Returns the level that limits a background repair. Restoring a corrupt record takes the replicas of all regions. */
+function repairScope(strength: Strength, { failures }: ReadCore): Strength | undefined {
+  return failures.some(({ reason }) => reason === 'record-damaged') ? undefined : strength;
+}
+
 function readFailure(
   kind: Exclude<ReadRunResult['kind'], 'answer'>,
   core: ReadCore,
   alive: number,
 ): OperationError {
-  const { failures } = core;
-  const { required, answered: responded } = core.shortfall;
+  const { failures, shortfall } = core;
   if (kind === 'context-not-reached') {
-    return new OperationError({ kind, required, alive, answered: responded, failures });
+    const { required, answered } = shortfall;
+    return new OperationError({ kind, required, alive, answered, failures });
   }
-  return unmetLevel({ outcome: 'not-a-write', required, alive, answered: responded, failures });
+  return unmetLevel({ outcome: 'not-a-write', ...shortfall, alive, failures });
 }

@@ -1,15 +1,22 @@
-/** Read repair compares a key's replicas and sends the merged record to the stale ones (Dynamo, section 5). */
+/**
+ * Read repair compares a key's replicas and sends the merged record to the stale ones (Dynamo, section 5). At a local level, it
+ * stays within the local set, unless it needs a version or a record that only another region has.
+ */
 
 import { covers, type Dot, emptyClock } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { withKnownEpochs } from '../core/causality/coordinated-write.ts';
-import { type CausalContext, clockReaches } from '../core/causality/record.ts';
+import { type CausalContext, clockReaches, emptyContext } from '../core/causality/record.ts';
 import {
+  isLocalLevel,
   lackingGroup,
-  quorumGroupsOf,
+  nodesWithin,
+  quorumLevelOf,
   type ResponseGroup,
   restoreGroupsOf,
+  type Strength,
 } from '../core/coordinator/consistency-level.ts';
+import { requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
@@ -41,21 +48,26 @@ export interface RepairOutcome {
   readonly restorable: boolean;
   /** True if `restorable` is true and none of the intact replicas returned a record. A write can then discard the corrupt one. */
   readonly isLost: boolean;
-  /** True if the local record includes every version that a quorum of replicas returned. */
+  /** True if the local record includes every version that a quorum returned. See `quorumLevelOf` for which quorum. */
   readonly hasQuorum: boolean;
   /** The dot of an earlier attempt of the same request, if any replica remembers one. */
   readonly attempt?: Dot | undefined;
 }
 
+type RepairedKey = Pick<WriteOperation, 'bucket' | 'recordKey' | 'deadlineMs' | 'strength'>;
+
 interface PlacedRepair extends Omit<ReadRunOptions, 'attempts' | 'restoreFrom'> {
   readonly homes: readonly NodeId[];
-  /** A majority of each replica set. */
+  /** The majorities that the operation's level refers to. */
   readonly quorum: readonly ResponseGroup[];
 }
 
 const repairMs = 5_000;
 /** The fraction of the remaining time that is allowed for the request ID lookup. */
 const findShare = 0.25;
+/** The fraction of the remaining time that is allowed for fetching a writer's context from other regions. */
+const fetchShare = 0.75;
+const globalQuorum: Strength = { kind: 'level', level: 'quorum' };
 const nothingLearned: RepairOutcome = { restorable: false, isLost: false, hasQuorum: false };
 
 export type Repairs = Pick<ReadRepair, 'now' | 'catchUp' | 'later'>;
@@ -66,12 +78,12 @@ export class ReadRepair {
 
   constructor(dependencies: ReadRepairDependencies, { repairsMax }: ReadRepairOptions) {
     this.#deps = dependencies;
-    this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey, span: parent }) => {
+    this.#backlog = new RepairBacklog(repairsMax, async ({ bucket, recordKey, local, span: parent }) => {
       // Throttle by key count, not by bytes. A repair's size is unknown until it finishes, and few repairs run concurrently.
       await dependencies.repairThrottle.take(1, 0);
       const span = parent?.child('read repair');
       const repairs = span === undefined ? this : this.traced(span);
-      await endAfter(span, repairs.now(bucket, recordKey, Number.POSITIVE_INFINITY));
+      await endAfter(span, repairs.now(bucket, recordKey, Number.POSITIVE_INFINITY, local));
     });
   }
 
@@ -82,7 +94,7 @@ export class ReadRepair {
     return {
       now: (...call) => traced.now(...call),
       catchUp: (...call) => traced.catchUp(...call),
-      later: (bucket, recordKey) => this.later(bucket, recordKey, span),
+      later: (bucket, recordKey, strength) => this.later(bucket, recordKey, strength, span),
     };
   }
 
@@ -91,35 +103,49 @@ export class ReadRepair {
     return this.#backlog.pending;
   }
 
-  /** Schedules a background repair of the key. */
-  later(bucket: Bucket, recordKey: Uint8Array, span?: Span): void {
+  /** Schedules a background repair of the key. If `strength` is a local level, the repair covers only the local set. */
+  later(bucket: Bucket, recordKey: Uint8Array, strength?: Strength, span?: Span): void {
     // This fault injection is safe because a full backlog also drops repairs. The next read detects any divergence.
     if (this.#deps.env.rarePath('repair-backlog-full')) return;
-    this.#backlog.add({ bucket, recordKey, span });
+    const local = strength !== undefined && staysLocal(strength) ? strength : undefined;
+    this.#backlog.add({ bucket, recordKey, local, span });
   }
 
   /** Repairs the replicas that are reachable before the deadline. Never rejects, because the next read tries again. */
-  async now(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): Promise<RepairOutcome> {
+  now(
+    bucket: Bucket,
+    recordKey: Uint8Array,
+    deadlineMs: number,
+    strength: Strength = globalQuorum,
+  ): Promise<RepairOutcome> {
+    return this.#repair({ bucket, recordKey, deadlineMs, strength }, staysLocal(strength));
+  }
+
+  async #repair(key: RepairedKey, isLocal: boolean): Promise<RepairOutcome> {
+    const { bucket, recordKey } = key;
     const { lists, metrics, self, discardCorrupt } = this.#deps;
     // The bucket was deleted while the repair was queued.
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
     const { homes: replicas, owners, regionOf } = lists.place(bucket.name, recordKey);
-    const repair = this.#placed(bucket, recordKey, deadlineMs);
-    const { candidates, quorum } = repair;
+    const repair = this.#placed(key);
+    const { quorum } = repair;
+    const candidates = isLocal ? nodesWithin(quorum, repair.candidates) : repair.candidates;
     if (candidates.length < 2) {
       const isAlone = replicas.length === 1;
-      return { restorable: isAlone, isLost: isAlone, hasQuorum: isAlone };
+      const hasQuorum = isAlone || lackingGroup(quorum, (node) => node === self) === undefined;
+      return { restorable: isAlone, isLost: isAlone, hasQuorum };
     }
     const attempts: ReadAttempt[] = [];
     for (let responses = candidates.length; responses >= 1; responses--)
       attempts.push({ groups: [{ nodes: replicas, responses }], blockingRepair: true });
-    const options = { ...repair, attempts };
+    const options = { ...repair, candidates, attempts };
     const restoreFrom = restoreGroupsOf(owners, regionOf);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
     // If a record is corrupt, read the replicas again before restoring it. Since the first read, the replicas (including the
     // corrupt one) may have acknowledged a new write. Restoring the record from the first read would lose that write.
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
+    if (isCorrupt && isLocal) return await this.#repair(key, false);
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
 
     const restorable = result.core.canRestore(self, restoreFrom);
@@ -134,23 +160,22 @@ export class ReadRepair {
   /**
    * Brings the local record up to date before a write. Never rejects.
    *
-   * `isBehind` means that the record is stale rather than corrupt. In that case, this method queries all replicas. It waits for the
-   * slow replicas only if the faster ones lack a version that the writer has seen.
+   * `isBehind` means that the record is stale rather than corrupt. In that case, this method queries all replicas that count toward
+   * the write's level. It waits for the slow ones, or for other regions, only if the rest lack a version that the writer has seen.
    */
-  async catchUp(
-    { bucket, recordKey, deadlineMs, intent }: WriteOperation,
-    isBehind: boolean,
-  ): Promise<RepairOutcome> {
-    if (!isBehind) return await this.now(bucket, recordKey, deadlineMs);
+  async catchUp(operation: WriteOperation, isBehind: boolean): Promise<RepairOutcome> {
+    if (!isBehind) return await this.#repair(operation, false);
+    const { bucket, strength, intent } = operation;
     const context = contextOfIntent(intent);
     // A record lists only its most recent request IDs, so finding the earlier attempt of a retried update takes a separate lookup.
     const retried = 'changes' in intent && intent.isRetry ? intent.requestId : undefined;
     const { lists, self } = this.#deps;
     if (!lists.hasBucket(bucket.name)) return nothingLearned;
-    const repair = this.#placed(bucket, recordKey, deadlineMs);
+    const repair = this.#placed(operation);
     const groups = [...repair.quorum, { nodes: [self], responses: 1 }];
     const isUp = (node: NodeId): boolean => repair.candidates.includes(node);
     let attempt: Dot | undefined;
+    let clock = emptyClock;
     if (lackingGroup(groups, isUp) === undefined) {
       // Look up the earlier attempt first, so that the records read afterward include that attempt.
       attempt = retried && (await this.#attemptAt(retried, repair));
@@ -160,27 +185,49 @@ export class ReadRepair {
         repair.candidates.length,
       );
       if (result.kind === 'answer') {
-        const clock = result.record?.clock ?? emptyClock;
+        clock = result.record?.clock ?? emptyClock;
         // The merged record may be missing the earlier attempt if the read finished before the replica that has it responded.
         const hasAttempt = attempt === undefined || covers(clock, attempt);
         if (hasAttempt && (context === undefined || clockReaches(clock, withKnownEpochs(context, clock))))
           return { ...nothingLearned, hasQuorum: true, attempt };
       }
     }
-    return context === undefined && attempt === undefined
-      ? { ...nothingLearned, attempt }
-      : { ...(await this.now(bucket, recordKey, deadlineMs)), attempt };
+    if (context === undefined && attempt === undefined) return { ...nothingLearned, attempt };
+    const isLocal = staysLocal(strength);
+    if (isLocal) {
+      const seen = withKnownEpochs(context ?? emptyContext, clock);
+      const wanted = attempt === undefined ? seen : { ...seen, dots: [...seen.dots, attempt] };
+      const fetched = await this.#fetch(wanted, repair);
+      if (fetched !== undefined) return { ...fetched, attempt };
+    }
+    return { ...(await this.#repair(operation, isLocal)), attempt };
   }
 
-  #placed(bucket: Bucket, recordKey: Uint8Array, deadlineMs: number): PlacedRepair {
+  /**
+   * Looks for a context in the local set and then in the other regions. Stores the result on this node and, if possible, on a local
+   * majority. Returns `undefined` if no replica had the context in time.
+   */
+  async #fetch(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome | undefined> {
+    const { env, self } = this.#deps;
+    const here = { nodes: [self], responses: 1 };
+    const attempts = [[...repair.quorum, here], [here]].map((groups) => ({ groups, blockingRepair: true }));
+    // Leave time for the write, which may be able to proceed without the context.
+    const nowMs = env.clock.monotonicMs();
+    const deadlineMs = nowMs + (repair.deadlineMs - nowMs) * fetchShare;
+    const result = await this.#read({ ...repair, minContext, attempts, deadlineMs, restoreFrom: undefined });
+    return result.kind === 'answer' ? { ...nothingLearned, hasQuorum: result.attempt === 0 } : undefined;
+  }
+
+  #placed({ bucket, recordKey, deadlineMs, strength }: RepairedKey): PlacedRepair {
     const { lists, env } = this.#deps;
-    const { homes: replicas, owners, layoutVersion: placedBy } = lists.place(bucket.name, recordKey);
+    const placed = lists.place(bucket.name, recordKey);
+    const { homes: replicas, layoutVersion: placedBy } = placed;
     return {
       recordKey,
       bucket,
       placedBy,
       homes: replicas,
-      quorum: quorumGroupsOf(owners),
+      quorum: requireLevel(quorumLevelOf(strength), placed, 'read').groups,
       candidates: lists.up(replicas),
       minContext: undefined,
       deadlineMs: Math.min(deadlineMs, env.clock.monotonicMs() + repairMs),
@@ -188,7 +235,7 @@ export class ReadRepair {
     };
   }
 
-  /** Returns the dot of an earlier attempt of the request, if any replica remembers one. */
+  /** Returns the dot of an earlier attempt, if any replica remembers one. The attempt may have gone through any region. */
   async #attemptAt(requestId: Uint8Array, repair: PlacedRepair): Promise<Dot | undefined> {
     const { env, clientOf } = this.#deps;
     const timeoutMs = Math.max(1, (repair.deadlineMs - env.clock.monotonicMs()) * findShare);
@@ -210,6 +257,10 @@ export class ReadRepair {
       for (let more = 0; more < moreAsked && !isEnded; more++) run.hedgeRead();
     });
   }
+}
+
+function staysLocal(strength: Strength): boolean {
+  return strength.region !== undefined && isLocalLevel(strength);
 }
 
 /** Returns whether the local record is corrupt and all other replicas have reported that they have no record. */

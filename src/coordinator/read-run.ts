@@ -10,7 +10,7 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
-import type { Env } from '../env/env.ts';
+import type { Env, Timer } from '../env/env.ts';
 import {
   digestOfBytes,
   type MergeResponse,
@@ -63,6 +63,8 @@ export type ReadRunResult =
 
 /** The fraction of the remaining time reserved for fallback levels, which also need to fetch and repair records. */
 const fallbackShare = 0.25;
+/** The fraction of the remaining time after which a slow local replica stops delaying the search for a context in other regions. */
+const localShare = 0.1;
 
 export class ReadRun {
   readonly #deps: ReadRunDependencies;
@@ -74,6 +76,7 @@ export class ReadRun {
   #advancing = false;
   #again = false;
   #repairStarted = false;
+  #widening: Timer | undefined;
 
   /** `done` is called exactly once, possibly before `start` returns. */
   constructor(deps: ReadRunDependencies, options: ReadRunOptions, done: (result: ReadRunResult) => void) {
@@ -95,9 +98,15 @@ export class ReadRun {
   start(): void {
     this.#advance();
     const { env, hedges } = this.#deps;
-    const { hedgeAfterMs } = this.#options;
-    if (!this.#finished && hedgeAfterMs !== undefined)
-      hedges?.add(this, env.clock.monotonicMs() + hedgeAfterMs);
+    const { hedgeAfterMs, minContext, attempts } = this.#options;
+    if (this.#finished) return;
+    if (hedgeAfterMs !== undefined) hedges?.add(this, env.clock.monotonicMs() + hedgeAfterMs);
+    if (minContext !== undefined && attempts.some(isRegional)) {
+      this.#widening = env.timers.after(this.#remainingMs() * localShare, () => {
+        this.#core.widen();
+        this.#advance();
+      });
+    }
   }
 
   /** Hedges the read because the responses are slow. */
@@ -259,6 +268,11 @@ export class ReadRun {
   #finish(result: ReadRunResult): void {
     this.#finished = true;
     this.#deps.hedges?.delete(this);
+    this.#widening?.cancel();
     this.#done(result);
   }
+}
+
+function isRegional({ groups }: ReadAttempt): boolean {
+  return groups.some(({ region }) => region !== undefined);
 }

@@ -1,7 +1,7 @@
 /**
  * Merges an exported record into the key's replicas. This doesn't create a new version, so any node can do it.
  *
- * The import first reads the key at QUORUM, because the result depends on what was written since the export
+ * The import first reads the key from a quorum, because the result depends on what was written since the export
  * (core/export/merge-imported.ts). It then sends the merged record to all replicas, and stores hints for those that miss it.
  * Retrying is always safe.
  */
@@ -11,6 +11,7 @@ import { exceedsBounds } from '../core/causality/coordinated-write.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
+import { quorumLevelOf } from '../core/coordinator/consistency-level.ts';
 import {
   invalid,
   OperationError,
@@ -59,7 +60,9 @@ export async function importRecord(
   let hasSent = false;
   try {
     for (;;) {
-      const strength = { kind: 'level', level: 'quorum' } as const;
+      // If the replicas have the record already, this read is what makes it as visible as a write at the bucket's level.
+      const { region } = lists.place(bucket.name, recordKey);
+      const strength = quorumLevelOf({ kind: 'level', level: bucket.writeLevel, region });
       const reading = { bucket, recordKey, strength, fallback: [], minContext: undefined, deadlineMs };
       const { record: held } = await dependencies.read(reading);
       const merged = mergeWith(held, operation);

@@ -1,12 +1,15 @@
 /** A bounded, deduplicated queue of keys to repair in the background, a few at a time. */
 
 import { mapKeyOf } from '../core/bytes.ts';
+import type { Strength } from '../core/coordinator/consistency-level.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Span } from '../observe/tracing/span.ts';
 
 export interface RepairKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
+  /** A local level, if the repair is limited to that level's local set. */
+  readonly local?: Strength | undefined;
   /** The span of the operation that asked for the repair, if it is sampled. */
   readonly span?: Span | undefined;
 }
@@ -33,7 +36,8 @@ export class RepairBacklog {
   add(key: RepairKey): void {
     const name = mapKeyOf(key.recordKey);
     if (this.#running.has(name) || this.#waiting.size >= this.#waitingMax) return;
-    this.#waiting.set(name, key);
+    // A local repair must not replace a queued repair, which may cover all regions.
+    if (key.local === undefined || !this.#waiting.has(name)) this.#waiting.set(name, key);
     if (this.#running.size < runningMax) void this.#work();
   }
 

@@ -52,7 +52,7 @@ const statuses: {
     notApplied(
       status.UNAVAILABLE,
       ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
-      `not enough replicas: the consistency level requires ${replicas(failure.required)}, but the key has ${failure.alive} available; the request was not executed. ` +
+      `not enough replicas: the consistency level requires ${replicas(failure.required)}${inRegion(failure)}, but the key has ${failure.alive} available${failure.region === undefined ? '' : ' there'}; the request was not executed. ` +
         (failure.advice ??
           (failure.alive === 0 ? 'Retry when a replica is available' : 'Retry later, or use a weaker level')),
     ),
@@ -61,7 +61,7 @@ const statuses: {
     reason: ErrorReason.ERROR_REASON_QUORUM_TIMEOUT,
     outcome: failure.outcome,
     message:
-      `timed out waiting for replicas: ${failure.answered} of ${failure.required} required replicas responded before the deadline. ` +
+      `timed out waiting for replicas: ${failure.answered} of ${failure.required} required replicas${inRegion(failure)} responded before the deadline. ` +
       advice(failure.outcome, operation, failure.isIdKept),
   }),
   'replica-failure': (failure, operation) => ({
@@ -69,7 +69,7 @@ const statuses: {
     reason: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
     outcome: failure.outcome,
     message:
-      `too many replicas failed: ${failure.answered} of ${failure.required} required replicas responded. ` +
+      `too many replicas failed: ${failure.answered} of ${failure.required} required replicas${inRegion(failure)} responded. ` +
       advice(failure.outcome, operation),
   }),
   'context-not-reached': () =>
@@ -218,6 +218,10 @@ const invalidReasons: Readonly<
 
 function notApplied(code: status, reason: ErrorReason, message: string): FailureStatus {
   return { code, reason, outcome: 'not-applied', message };
+}
+
+function inRegion({ region }: { readonly region?: string | undefined }): string {
+  return region === undefined ? '' : ` in region ${region}`;
 }
 
 function replicas(count: number): string {

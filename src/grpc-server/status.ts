@@ -107,6 +107,7 @@ function ownStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
         ? attempt.encodeContext(failure.record)
         : noBytes,
     field: fieldOf(failure),
+    region: 'region' in failure ? failure.region : undefined,
   };
   return { code: reported.code, message: reported.message, detail };
 }

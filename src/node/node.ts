@@ -136,8 +136,7 @@ export class Node {
     if (this.#stopped !== undefined) return 'the node is shutting down';
     const { store, layout, peers } = this.#parts;
     if (this.#server === undefined) return 'the node is waiting for a response from its peers';
-    const placement = layout.placementFor(layout.defaultClass);
-    return unreadyReason({ store, placement, isUp: (node) => peers.isUp(node) });
+    return unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) });
   }
 
   /** The gauges and alarms that the diagnostic service shows. */

@@ -2,29 +2,63 @@
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { DataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 
 export interface ReadinessDependencies {
   readonly store: Pick<DataStore, 'failure'>;
-  readonly placement: Placement;
+  readonly layout: Pick<ClusterLayout, 'region' | 'buckets' | 'defaultClass' | 'placementFor'>;
   readonly isUp: (node: NodeId) => boolean;
 }
 
-/** Returns the reason that the node isn't ready. It's ready if its disk works and it can reach a quorum of every key's replicas. */
-export function unreadyReason({ store, placement, isUp }: ReadinessDependencies): string | undefined {
+/**
+ * Returns the reason that the node isn't ready. It's ready if its disk works and it can reach a quorum of every key's replicas. With
+ * regions, only the replicas in its own region count, because otherwise a cut would make the nodes on both sides unready.
+ */
+export function unreadyReason({ store, layout, isUp }: ReadinessDependencies): string | undefined {
   if (store.failure !== undefined) return `${stoppedBecause(store.failure)}: ${store.failure.message}`;
+  const { placement, region, copies } = checkedReplicas(layout);
   const down = new Set<NodeId>();
-  for (const { id } of placement.layout.members) if (!isUp(id)) down.add(id);
+  for (const member of placement.layout.members)
+    if (!isUp(member.id) && (region === undefined || member.region === region)) down.add(member.id);
   if (down.size === 0) return undefined;
-  const quorum = quorumOf(placement.replication);
+  const quorum = quorumOf(copies);
   let lacking = 0;
   for (let partition = 0; partition < placement.layout.partitions; partition++) {
-    let up = 0;
-    for (const node of placement.homes(partition as PartitionId)) if (!down.has(node)) up++;
+    let up = copies;
+    for (const node of placement.homes(partition as PartitionId)) if (down.has(node)) up--;
     if (up < quorum) lacking++;
   }
   if (lacking === 0) return undefined;
-  return `${lacking} of ${placement.layout.partitions} partitions lack a quorum of replicas, because ${[...down].sort().join(', ')} cannot be reached`;
+  const where = region === undefined ? '' : ` in region ${region}`;
+  return `${lacking} of ${placement.layout.partitions} partitions lack a quorum of replicas${where}, because ${[...down].sort().join(', ')} cannot be reached`;
+}
+
+/**
+ * Chooses the replicas that stand for the cluster's data: those of the default bucket or, if this region has none, those of the
+ * ordinary bucket with the most copies here. A region without any copies forwards every request, so it depends on all replicas.
+ */
+function checkedReplicas({ region, buckets, defaultClass, placementFor }: ReadinessDependencies['layout']): {
+  readonly placement: Placement;
+  readonly region: string | undefined;
+  readonly copies: number;
+} {
+  if (region !== undefined) {
+    const copiesHere = ({ copies = {} }: Bucket): number =>
+      Object.hasOwn(copies, region) ? (copies[region] as number) : 0;
+    const [bucket] = [...buckets.values()]
+      .filter((each) => each.conflictPolicy !== 'linearizable' && copiesHere(each) > 0)
+      .sort(
+        (a, b) =>
+          Number(b.name === 'default') - Number(a.name === 'default') || copiesHere(b) - copiesHere(a),
+      );
+    if (bucket !== undefined)
+      return { placement: placementFor(stableClassOf(bucket)), region, copies: copiesHere(bucket) };
+  }
+  const placement = placementFor(defaultClass);
+  return { placement, region: undefined, copies: placement.replication };
 }

@@ -378,10 +378,14 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   },
   followChanges: {
     field: 18,
-    bytesMax: ({ from, to, homes: replicas, after }) =>
+    bytesMax: ({ from, to, homes: replicas, after, region }) =>
       replicas.reduce(
         (bytes, replica) => bytes + replica.length + 4,
-        from.byteLength + to.byteLength + after.byteLength + 64,
+        from.byteLength +
+          to.byteLength +
+          after.byteLength +
+          (region === undefined ? 0 : region.length + 8) +
+          64,
       ),
     write: encodedBy(FollowChanges),
     reply: {

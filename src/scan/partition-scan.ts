@@ -5,8 +5,20 @@
  * Otherwise every replica lists its records with digests, and keys that differ are read like a normal Get.
  */
 
-import { mostResponses, nearestReplicas, type ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import { OperationError, type ReplicaFailure, tooFewUp, unmetLevel } from '../core/coordinator/failure.ts';
+import {
+  countIn,
+  lackingGroup,
+  mostResponses,
+  nearestReplicas,
+  type ResponseGroup,
+} from '../core/coordinator/consistency-level.ts';
+import {
+  OperationError,
+  type ReplicaFailure,
+  shortfallOf,
+  tooFewUp,
+  unmetLevel,
+} from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
@@ -244,13 +256,14 @@ export class PartitionScan<Read> {
     }
     const failures = [...this.#failures].map(([node, reason]) => ({ node, reason }));
     const replicas = new Set(groups.flatMap(({ nodes }) => nodes));
-    return unmetLevel({
-      outcome: 'not-a-write',
-      required: mostResponses(groups),
-      alive: this.#deps.nearest([...replicas]).length,
-      answered: [...replicas].filter((node) => !this.#failures.has(node)).length,
-      failures,
-    });
+    const isIntact = (node: NodeId): boolean => !this.#failures.has(node);
+    const lacking = lackingGroup(groups, isIntact);
+    const shortfall =
+      lacking?.region === undefined
+        ? { required: mostResponses(groups), answered: [...replicas].filter(isIntact).length }
+        : shortfallOf(lacking, countIn(lacking, isIntact));
+    const alive = this.#deps.nearest([...replicas]).length;
+    return unmetLevel({ outcome: 'not-a-write', ...shortfall, alive, failures });
   }
 }
 

@@ -167,6 +167,7 @@ test('responds to a pending sync when the node stops', async () => {
   const { env, feed, query } = node();
   const settled = new SettledChanges({
     env,
+    self: nodeId('n1'),
     feed,
     layout,
     isUp: () => true,

@@ -1,12 +1,14 @@
 /** Serves this replica's changes to local and remote watches. All steps of a watch use the same peer call, `followChanges`. */
 
 import { MalformedError } from '../core/binary.ts';
+import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type RecordRange, rangeAfter } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import type { Env } from '../env/env.ts';
 import {
   type FollowChanges,
+  FollowChanges_Quorum,
   FollowChanges_Step,
   type FollowedChanges,
   type RangeEntry,
@@ -105,7 +107,7 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
       return { ...response, ...read, log, entries: [...entries], knownUntil, others };
     }
     case FollowChanges_Step.STEP_SETTLE: {
-      const done = await settled.settle(query, untilMs);
+      const done = await settled.settle(query, untilMs, strengthOf(call));
       const kept = feed.logNamed(log);
       return kept === undefined ? lost : { ...response, log, done, end: kept.end };
     }
@@ -117,6 +119,22 @@ async function serveFollower(deps: FollowCallsDependencies, call: FollowChanges)
     default:
       throw new MalformedError(`unknown watch step ${step}`);
   }
+}
+
+const quorumLevels: ReadonlyMap<FollowChanges_Quorum | undefined, ConsistencyLevel> = new Map([
+  [FollowChanges_Quorum.QUORUM_LOCAL, 'local-quorum'],
+  [FollowChanges_Quorum.QUORUM_EACH, 'each-quorum'],
+]);
+
+/** Encodes a watch's quorum level for STEP_SETTLE. Without regions, the result is empty. */
+export function quorumMessage(strength: Strength | undefined): Pick<FollowChanges, 'region' | 'quorum'> {
+  if (strength?.region === undefined || strength.kind !== 'level') return {};
+  const [quorum] = [...quorumLevels].find(([, level]) => level === strength.level) ?? [];
+  return { region: strength.region, quorum };
+}
+
+function strengthOf({ region, quorum }: FollowChanges): Strength {
+  return { kind: 'level', level: quorumLevels.get(quorum) ?? 'quorum', region };
 }
 
 /** Copies the keys, because they alias a frame that is released before the call completes. */

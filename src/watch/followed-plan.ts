@@ -49,10 +49,10 @@ export class FollowedPlans {
     return this.#deps.layout.ownerClassOf(this.bucket) !== undefined;
   }
 
-  /** Chooses replicas to follow, preferring this node. Returns `undefined` if some partition has no usable replica. */
+  /** Chooses replicas to follow, preferring this node and its region. Returns `undefined` if some partition has no usable replica. */
   choose(canFollow: (node: NodeId) => boolean): FollowedPlan | undefined {
     const { self } = this.#deps;
-    const list = chooseReplicas(this.#partitions, this.#replicasOf, self, canFollow);
+    const list = chooseReplicas(this.#partitions, this.#replicasOf, self, canFollow, this.#isLocal);
     return list && this.withList(list);
   }
 
@@ -86,8 +86,16 @@ export class FollowedPlans {
     // If the cluster map has changed, the positions in `point` may now apply to different partitions.
     if (this.withList(point.places.map(({ node }) => node))?.sum !== point.plan) return undefined;
     const known = point.map === this.#deps.layout.version ? point : { ...point, others: [] };
-    const watched = { partitions: this.#partitions, replicasOf: this.#replicasOf, self: this.#deps.self };
-    const moved = moveWatch(known, watched, canResume);
+    const watched = {
+      partitions: this.#partitions,
+      replicasOf: this.#replicasOf,
+      self: this.#deps.self,
+      isLocal: this.#isLocal,
+    };
+    // The point may come from another region. Move to local replicas if that is possible without a gap.
+    const moved =
+      moveWatch(known, watched, (place) => this.#isLocal(place.node) && canResume(place)) ??
+      moveWatch(known, watched, canResume);
     const plan = moved && this.withList(moved.places.map(({ node }) => node));
     return plan && { plan, point: { ...known, ...moved, plan: plan.sum, map: plan.version } };
   }
@@ -114,6 +122,12 @@ export class FollowedPlans {
     if (only !== undefined) return [only];
     return Array.from({ length: layout.partitions }, (_, partition) => partition as PartitionId);
   }
+
+  /** True for every node if the cluster has no regions. */
+  readonly #isLocal = (node: NodeId): boolean => {
+    const { layout, self } = this.#deps;
+    return layout.regionOf?.(node) === layout.regionOf?.(self);
+  };
 
   readonly #replicasOf = (partition: PartitionId): readonly NodeId[] => {
     const { layout } = this.#deps;

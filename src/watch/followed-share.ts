@@ -1,5 +1,6 @@
 /** Computes this node's share of a watch: the partitions for which this node is the first replica in the watch's list. */
 
+import type { RegionOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
@@ -11,6 +12,8 @@ import type { ClusterLayout } from '../layout/cluster-layout.ts';
 export interface WatchedLayout {
   readonly version: number;
   readonly partitions: number;
+  /** Returns `undefined` if the cluster has no regions. */
+  readonly regionOf?: RegionOf;
   readonly partitionOf: (recordKey: Uint8Array) => PartitionId;
   /** Returns `undefined` if the bucket no longer exists. */
   readonly ownerClassOf: (bucket: string) => OwnerClass | undefined;
@@ -23,12 +26,13 @@ export interface WatchedLayout {
 }
 
 export function watchedLayout(layout: ClusterLayout): WatchedLayout {
-  const { partitions, hash64, ownerClassOf, placementFor } = layout;
+  const { partitions, hash64, ownerClassOf, placementFor, regionOf } = layout;
   return {
     get version() {
       return layout.version;
     },
     partitions,
+    regionOf,
     ownerClassOf,
     placementFor,
     partitionOf: (recordKey) => partitionOf(tokenOf(hash64, recordKey), partitions),

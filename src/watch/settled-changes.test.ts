@@ -39,6 +39,7 @@ test('an unrepairable key delays a watch, and then only its partition is skipped
   const leftOut: unknown[] = [];
   const settled = new SettledChanges({
     env,
+    self,
     feed,
     layout,
     isUp: () => true,
@@ -96,6 +97,7 @@ test('a watch has to retry its sync if the replicas of its bucket change', async
   );
   const settled = new SettledChanges({
     env,
+    self,
     feed,
     layout: changing,
     isUp: () => true,

@@ -3,17 +3,24 @@
  * started may have reached only this replica. A QUORUM read could miss that write, and the watch would never report it.
  *
  * To prevent this, the node runs anti-entropy with enough peers that every QUORUM read includes a replica with all of this node's
- * data. The same exchanges also give this replica every previously acknowledged write.
+ * data. The same exchanges also give this replica every previously acknowledged write. In a cluster with regions, the watch's level
+ * takes the place of QUORUM, so a watch at LOCAL_QUORUM never waits for another region.
  *
  * An unrepairable key delays a watch only briefly. The key's partition is then skipped, and the node logs that the watch may miss
  * earlier writes to that partition.
  */
 
-import { quorumOf } from '../core/coordinator/consistency-level.ts';
+import {
+  lackingGroup,
+  nodesWithin,
+  type ResponseGroup,
+  type Strength,
+} from '../core/coordinator/consistency-level.ts';
+import { requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { ComparedReplica } from '../core/watch/compared-replicas.ts';
-import { othersNeeded } from '../core/watch/followed-replicas.ts';
+import { holdersNeeded } from '../core/watch/followed-replicas.ts';
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
@@ -22,6 +29,7 @@ import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 
 export interface SettledChangesDependencies {
   readonly env: Env;
+  readonly self: NodeId;
   readonly feed: ChangeFeed;
   readonly layout: WatchedLayout;
   readonly isUp: (node: NodeId) => boolean;
@@ -46,6 +54,7 @@ export interface EqualReplicas {
   readonly left?: ReadonlySet<PartitionId> | undefined;
 }
 
+const quorum: Strength = { kind: 'level', level: 'quorum' };
 const retryMs = 250;
 /** How long to wait for an unrepairable key. A corrupt record is usually restored from other replicas within this time. */
 const repairMs = 10_000;
@@ -55,8 +64,8 @@ const incompleteExchange = { begunAtMicros: undefined, place: undefined };
 
 export class SettledChanges {
   readonly #deps: SettledChangesDependencies;
-  /** The sync in progress for each owner class. Concurrent callers wait for it, and then start another sync if necessary. */
-  readonly #runs = new Map<number, Promise<void>>();
+  /** The sync in progress for each owner class and level. Concurrent callers wait for it, and then start another if necessary. */
+  readonly #runs = new Map<string, Promise<void>>();
   /** The time at which this node first found keys that it couldn't repair, for each owner class and peer. */
   readonly #leftSinceMs = new Map<string, number>();
 
@@ -69,78 +78,96 @@ export class SettledChanges {
    * log has been discarded. It also gives up if the cluster map changes, because the bucket may then have different replicas.
    * Rejects with EngineError.
    */
-  async settle(query: ChangesQuery, untilMs: number): Promise<boolean> {
+  async settle(query: ChangesQuery, untilMs: number, strength: Strength = quorum): Promise<boolean> {
     const { env, feed, layout } = this.#deps;
     const { clock } = env;
     const { version } = layout;
     const { keys, share, position } = query;
+    const groups = this.#groupsOf(share, strength);
     for (;;) {
       // Check only that the log still exists. The watch may have read past `position`, so that entry may have been evicted.
       if (feed.logNamed(query.log) === undefined || layout.version !== version) return false;
       if (keys.kind === 'key') {
-        if (await this.#settleKey(keys.recordKey, share)) return true;
+        if (await this.#settleKey(keys.recordKey, share, groups)) return true;
         if (clock.monotonicMs() >= untilMs) return false;
         await sleep(env.timers, retryMs);
         continue;
       }
-      if (this.#isSettled(share, position)) return true;
+      if (this.#isSettled(share, groups, position)) return true;
       if (clock.monotonicMs() >= untilMs) return false;
-      await Promise.race([this.#run(share), sleep(env.timers, Math.max(0, untilMs - clock.monotonicMs()))]);
+      await Promise.race([
+        this.#run(share, groups, strength),
+        sleep(env.timers, Math.max(0, untilMs - clock.monotonicMs())),
+      ]);
     }
   }
 
-  #isSettled({ ownerClass, partitions }: FollowedShare, position: number): boolean {
-    const { feed, layout } = this.#deps;
-    const compared = feed.compared(ownerClass);
+  /** Returns how many replicas must hold this replica's data, for each distinct replica set of the share. */
+  #groupsOf({ ownerClass, partitions }: FollowedShare, strength: Strength): readonly ResponseGroup[] {
+    const { layout } = this.#deps;
     const placement = layout.placementFor(ownerClass);
-    return partitions.every((partition) => {
-      const replicas = placement.homes(partition);
-      const holding = replicas.filter((node) => compared.holds(node, position)).length;
-      return holding >= othersNeeded(replicas.length, quorumOf(replicas.length));
-    });
+    const owners = [...new Set(partitions.map((partition) => placement.homes(partition)))];
+    const { region } = strength;
+    const regionOf = region === undefined ? undefined : layout.regionOf;
+    return requireLevel(strength, { owners, regionOf, region }, 'read').groups.map(holdersNeeded);
+  }
+
+  #isSettled({ ownerClass }: FollowedShare, groups: readonly ResponseGroup[], position: number): boolean {
+    const { feed, self } = this.#deps;
+    const compared = feed.compared(ownerClass);
+    return lackingGroup(groups, (node) => node === self || compared.holds(node, position)) === undefined;
+  }
+
+  /** Returns the peers that belong to a group, starting with those in this node's region. */
+  #peersOf({ others }: FollowedShare, groups: readonly ResponseGroup[]): readonly NodeId[] {
+    const { layout, self } = this.#deps;
+    const distance = (node: NodeId): number => Number(layout.regionOf?.(node) !== layout.regionOf?.(self));
+    return nodesWithin(groups, [...others]).toSorted((a, b) => distance(a) - distance(b));
   }
 
   /** Syncs a single key, which avoids a full exchange. */
   async #settleKey(
     recordKey: Uint8Array,
-    { ownerClass, others, partitions }: FollowedShare,
+    share: FollowedShare,
+    groups: readonly ResponseGroup[],
   ): Promise<boolean> {
-    const { layout, flush, isUp } = this.#deps;
-    const copies =
-      partitions[0] === undefined ? 0 : layout.placementFor(ownerClass).homes(partitions[0]).length;
-    let missing = othersNeeded(copies, quorumOf(copies));
-    if (missing <= 0) return true;
+    const { self, flush, isUp } = this.#deps;
+    const holders = new Set([self]);
+    const isHeld = (): boolean => lackingGroup(groups, (node) => holders.has(node)) === undefined;
+    if (isHeld()) return true;
     await flush();
-    for (const node of others) {
-      if (isUp(node) && (await this.#compare(node, ownerClass, [recordKey])) !== undefined) missing--;
-      if (missing === 0) break;
+    for (const node of this.#peersOf(share, groups)) {
+      if (isUp(node) && (await this.#compare(node, share.ownerClass, [recordKey])) !== undefined)
+        holders.add(node);
+      if (isHeld()) break;
     }
-    if (missing === 0) await flush();
-    return missing === 0;
+    if (isHeld()) await flush();
+    return isHeld();
   }
 
-  #run(share: FollowedShare): Promise<void> {
-    const { ownerClass } = share;
-    let run = this.#runs.get(ownerClass);
+  #run(share: FollowedShare, groups: readonly ResponseGroup[], strength: Strength): Promise<void> {
+    // Each level has its own sync, so that a local watch never waits behind an exchange with an unreachable region.
+    const name = `${share.ownerClass} ${JSON.stringify(strength)}`;
+    let run = this.#runs.get(name);
     if (run === undefined) {
-      run = this.#compareAll(share).finally(() => this.#runs.delete(ownerClass));
+      run = this.#compareAll(share, groups).finally(() => this.#runs.delete(name));
       // Avoid an unhandled rejection if all waiting callers have timed out. Callers that are still waiting receive the error.
       run.catch(() => undefined);
-      this.#runs.set(ownerClass, run);
+      this.#runs.set(name, run);
     }
     return run;
   }
 
-  async #compareAll(share: FollowedShare): Promise<void> {
+  async #compareAll(share: FollowedShare, groups: readonly ResponseGroup[]): Promise<void> {
     const { env, feed, layout, flush, isUp } = this.#deps;
-    const { ownerClass, others } = share;
+    const { ownerClass } = share;
     const log = feed.begin();
     if (log === undefined) return;
     const { version } = layout;
     const heldTo = log.end;
     await flush();
-    for (const node of others) {
-      if (layout.version !== version || this.#isSettled(share, heldTo)) return;
+    for (const node of this.#peersOf(share, groups)) {
+      if (layout.version !== version || this.#isSettled(share, groups, heldTo)) return;
       if (!isUp(node)) continue;
       const begunAtMicros = env.clock.wallMicros();
       const equal = await this.#compare(node, ownerClass, undefined);
@@ -152,7 +179,8 @@ export class SettledChanges {
       const reported = equal.left === undefined ? { begunAtMicros, place: equal.place } : incompleteExchange;
       feed.compared(ownerClass).add({ node, heldTo, endedAt: log.end, ...reported });
     }
-    if (layout.version === version && !this.#isSettled(share, heldTo)) await sleep(env.timers, retryMs);
+    if (layout.version === version && !this.#isSettled(share, groups, heldTo))
+      await sleep(env.timers, retryMs);
   }
 
   /** Runs an exchange. Ignores the result if the cluster map has changed, because the nodes may now share different partitions. */

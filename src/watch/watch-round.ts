@@ -12,6 +12,7 @@ import type { FollowedPlace, LogPlace, ResumePoint } from '../core/watch/resume-
 import { Semaphore, sleep } from '../env/async.ts';
 import type { Timer } from '../env/env.ts';
 import { type FollowChanges, FollowChanges_Step, type FollowedChanges } from '../gen/kindred/peer/v1/peer.ts';
+import { quorumMessage } from './follow-calls.ts';
 import type { FollowedPlan, FollowedPlans } from './followed-plan.ts';
 import type { WatchDependencies, Watcher, WatchMessage, WatchRequest } from './watcher.ts';
 
@@ -203,7 +204,11 @@ export class WatchRound {
   async #settle(replica: FollowedReplica, isAlone: boolean): Promise<void> {
     const start = { ...replica };
     while (!this.#isOver) {
-      const response = await this.#ask(start, FollowChanges_Step.STEP_SETTLE);
+      const response = await this.#ask(
+        start,
+        FollowChanges_Step.STEP_SETTLE,
+        quorumMessage(this.#request.strength),
+      );
       if (response === undefined) return;
       if (isAlone) await this.#catchUp(replica, response.end);
       if (response.done) return;
@@ -238,7 +243,7 @@ export class WatchRound {
   async #ask(
     { node, log, position }: LogPlace,
     step: FollowChanges_Step,
-    details: Partial<Pick<FollowChanges, 'partition' | 'after' | 'waitMs'>> = {},
+    details: Partial<Pick<FollowChanges, 'partition' | 'after' | 'waitMs' | 'region' | 'quorum'>> = {},
   ): Promise<FollowedChanges | undefined> {
     const { env, ask, isUp, plans } = this.#deps;
     let reachedMs = env.clock.monotonicMs();

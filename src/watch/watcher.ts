@@ -1,3 +1,4 @@
+import type { Strength } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
@@ -48,6 +49,8 @@ export interface WatchRequest {
   readonly keys: WatchedKeys;
   /** True to send all existing keys at the start and after each gap. */
   readonly isCurrentWanted: boolean;
+  /** The quorum level that `isSynced` refers to. Defaults to QUORUM. */
+  readonly strength?: Strength | undefined;
   /** The point to resume from, or `undefined` to start a new watch. */
   readonly resume: ResumePoint | undefined;
 }

@@ -18,6 +18,7 @@ import {
 import { sleep } from '../../env/async.ts';
 import type { Timers } from '../../env/env.ts';
 import {
+  type GetPlacementResponse,
   type Node,
   NodeState,
   type Topology,
@@ -57,6 +58,8 @@ export interface TopologyDependencies {
   readonly hash64: Hash64;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly layout: () => Layout;
+  /** Returns this node's region, or `undefined` if the cluster has no regions. */
+  readonly region?: () => string | undefined;
   readonly placementFor: (ownerClass: OwnerClass) => Placement;
   readonly viewOf: (node: NodeId) => NodeView;
   /** Calls the listener whenever the view of a node may have changed. Returns a function that unsubscribes. */
@@ -92,26 +95,30 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
         const placement = placementFor(stableClassOf(bucket));
         const token = tokenOf(hash64, recordKey);
         const partition = partitionOf(token, placement.layout.partitions);
+        const regions = new Map(placement.layout.members.map(({ id, region }) => [id, region]));
+        // A region without copies stores no hints, so its nodes aren't fallback nodes.
+        const mayStore = (node: NodeId): boolean =>
+          bucket.copies === undefined || Object.hasOwn(bucket.copies, regions.get(node) as string);
         return {
           token: tokenText(token),
-          replicas: placement.preferenceList(partition).map((node) => ({
-            nodeId: node,
-            home: placement.isReplica(partition, node),
-            state: states[viewOf(node).state],
-          })),
+          replicas: placement
+            .preferenceList(partition)
+            .filter(mayStore)
+            .map((node) => ({
+              nodeId: node,
+              home: placement.isReplica(partition, node),
+              state: states[viewOf(node).state],
+              region: regions.get(node),
+            })),
           topologyEpoch: dependencies.layout().version,
         };
       },
-      async getPlacement({ bucket }) {
-        const placement = placementFor(stableClassOf(namedBucket(bucket, buckets, 'bucket')));
-        return {
-          topologyEpoch: dependencies.layout().version,
-          hash: hashName,
-          partitionBits: partitionBits(placement.layout.partitions),
-          replication: placement.replication,
-          nodes: placement.memberIds.map((id) => ({ id, address: dependencies.addressesOf(id).client })),
-          homes: Array.from(placement.replicaIndexes),
-        };
+      async getPlacement({ bucket: name, allRegions }) {
+        const bucket = namedBucket(name, buckets, 'bucket');
+        // A client that routes to a replica in another region would change which replicas the local levels refer to.
+        const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
+        const region = isWhole ? undefined : dependencies.region?.();
+        return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region);
       },
     },
     // Clients need all of these methods to route their requests.
@@ -123,6 +130,30 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
     },
     { watches: ['WatchTopology'] },
   );
+}
+
+/** Returns the placement table. If `region` is set, the table lists only the nodes and replicas in that region. */
+function placementMessage(
+  { layout, addressesOf }: TopologyDependencies,
+  placement: Placement,
+  region: string | undefined,
+): GetPlacementResponse {
+  const { members, partitions } = placement.layout;
+  const regions = new Map(members.map((member) => [member.id, member.region]));
+  const listed = placement.memberIds.filter((id) => region === undefined || regions.get(id) === region);
+  const indexes = placement.memberIds.map((id) => listed.indexOf(id));
+  const homes = Array.from(placement.replicaIndexes, (index) => indexes[index] as number).filter(
+    (index) => index >= 0,
+  );
+  return {
+    topologyEpoch: layout().version,
+    // An empty hash turns off direct routing in every client library.
+    hash: homes.length === 0 ? '' : hashName,
+    partitionBits: partitionBits(partitions),
+    replication: homes.length / partitions,
+    nodes: listed.map((id) => ({ id, address: addressesOf(id).client, region: regions.get(id) })),
+    homes,
+  };
 }
 
 /** Topology changes within this interval are batched, because when a host dies, its nodes are marked down in quick succession. */

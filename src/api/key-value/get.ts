@@ -65,5 +65,6 @@ function readReportMessage(report: ReadReport): GetResponse['report'] {
     repairStarted: report.repairStarted,
     coordinator: report.coordinator,
     topologyEpoch: report.layoutVersion,
+    region: report.achieved.region,
   };
 }

@@ -8,6 +8,7 @@ import type { CausalContext } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import {
   type ConsistencyLevel,
+  quorumOf,
   responsesNeeded,
   type Strength,
 } from '../../core/coordinator/consistency-level.ts';
@@ -97,7 +98,10 @@ export function strengthOf(wire: WireStrength, bucket: Bucket, operation: 'read'
 const fallbackLevelsMax = 9;
 const noFallback: readonly ConsistencyLevel[] = [];
 
-/** Returns the fallback levels of a read. No level may require more replicas than the one before it. */
+/**
+ * Returns the fallback levels of a read. No level may require more replicas than the one before it. The three quorum levels may
+ * appear in any order, because each can succeed when another fails.
+ */
 export function fallbackOf(
   wire: readonly WireLevel[],
   strength: Strength,
@@ -108,27 +112,35 @@ export function fallbackOf(
   if (wire.length > fallbackLevelsMax) {
     throw invalid(field, `has ${wire.length} levels; the limit is ${fallbackLevelsMax}`);
   }
-  let before = responsesOf(strength, bucket, field);
+  let before = Math.max(...responsesOf(strength, bucket, field));
   return wire.map((value, index) => {
     const level = levelOf(value, field);
     if (level === undefined)
       throw invalid(field, `entry ${index} is UNSPECIFIED; specify a consistency level`);
-    const responses = responsesOf(strengthOfLevel[level], bucket, field);
+    const counts = responsesOf(strengthOfLevel[level], bucket, field);
+    const responses = Math.min(...counts);
     if (responses > before) {
       throw invalid(
         field,
         `entry ${index} requires ${responses} replicas, but the previous level requires only ${before}; list the levels from strongest to weakest`,
       );
     }
-    before = responses;
+    before = Math.max(...counts);
     return level;
   });
 }
 
-function responsesOf(strength: Strength, bucket: Bucket, field: string): number {
+/** Returns the numbers of responses that a level can stand for. With regions, a regional quorum level has several. */
+function responsesOf(strength: Strength, bucket: Bucket, field: string): readonly number[] {
   const requirement = responsesNeeded(strength, bucket.replication, 'read');
   if (requirement.kind === 'invalid') throw invalid(field, requirement.problem);
-  return requirement.responses;
+  const { responses } = requirement;
+  if (bucket.copies === undefined || strength.kind !== 'level') return [responses];
+  const majorities = Object.values(bucket.copies).map(quorumOf);
+  if (strength.level === 'local-quorum') return [responses, ...majorities];
+  return strength.level === 'each-quorum'
+    ? [responses, majorities.reduce((sum, each) => sum + each)]
+    : [responses];
 }
 
 // ---- durability and handoff ----------------------------------------------------------------

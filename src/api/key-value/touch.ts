@@ -13,7 +13,13 @@ import {
   contextOf,
   emptyContext,
 } from '../../core/causality/record.ts';
-import { quorumOf, responsesNeeded, type Strength } from '../../core/coordinator/consistency-level.ts';
+import {
+  isLocalLevel,
+  quorumLevelOf,
+  quorumOf,
+  responsesNeeded,
+  type Strength,
+} from '../../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { TouchResponse } from '../../gen/kindred/v1/kv.ts';
@@ -151,12 +157,15 @@ async function replayedTouch(
       replayed: true,
       coordinator: current?.report.coordinator ?? '',
       topologyEpoch: layoutVersion(),
+      region: strength.region,
     },
   };
 }
 
 /** Returns the level for a touch's read. It is at least a quorum, because a touch writes back the value that it reads. */
 function readStrength(write: Strength, bucket: Bucket): Strength {
+  const isRegional = isLocalLevel(write) || (write.kind === 'level' && write.level === 'each-quorum');
+  if (isRegional && write.region !== undefined) return quorumLevelOf(write);
   const n = bucket.replication;
   const needed = responsesNeeded(write, n, 'write');
   const responses = needed.kind === 'required' ? needed.responses : 0;

@@ -3,7 +3,12 @@
  * the scan read the key survives. The deletion can be stopped and restarted at any time.
  */
 
-import { quorumAtLeast, type Strength } from '../../core/coordinator/consistency-level.ts';
+import {
+  bulkLevelOf,
+  type ConsistencyLevel,
+  quorumAtLeast,
+  type Strength,
+} from '../../core/coordinator/consistency-level.ts';
 import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
@@ -18,6 +23,7 @@ import type { FoundKey } from '../../scan/partition-scan.ts';
 import { scanStart } from '../../scan/range-scan.ts';
 import type { ForwardedOperations } from '../key-value/forwarded-operation.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
+import { levelMessage } from '../key-value/request-options.ts';
 import { type NamedRange, namedRange } from './named-range.ts';
 import { ScanResponses } from './scan-responses.ts';
 import type { ScanDependencies } from './scan-stream.ts';
@@ -34,10 +40,14 @@ export interface DeleteRange extends NamedRange {
   /** Values written at or after this time, in microseconds since the Unix epoch, are kept. */
   readonly writtenBefore: number | undefined;
   readonly keysPerSecondMax: number | undefined;
+  /** The level of both the scan and the deletes. It is set only for an ordinary bucket in a cluster with regions. */
+  readonly level?: ConsistencyLevel | undefined;
 }
 
 /** The maximum number of concurrent deletes. */
 const deletesMax = 32;
+/** The maximum if each delete waits for a round trip to another region. */
+const distantDeletesMax = 256;
 const deleteMs = 10_000;
 /** The delay before an interrupted scan resumes. */
 const retryMs = 1_000;
@@ -54,12 +64,14 @@ export function deleteRangeOf(request: StartDeleteRequest, { node }: DeleteRange
       'whole_bucket',
       `must be true to delete every key in bucket "${named.bucket.name}"; to delete fewer keys, set a group, prefix, start or end`,
     );
-  const { dryRun, writtenBefore, keysPerSecondMax } = request;
+  const { dryRun, writtenBefore, keysPerSecondMax, local } = request;
+  const { copies, conflictPolicy } = named.bucket;
   return {
     ...named,
     dryRun,
     writtenBefore: writtenBefore && microsOfTimestamp(writtenBefore, 'written_before'),
     keysPerSecondMax: keysPerSecondMax === 0 ? undefined : keysPerSecondMax,
+    level: copies === undefined || conflictPolicy === 'linearizable' ? undefined : bulkLevelOf(local),
   };
 }
 
@@ -72,7 +84,15 @@ export async function deleteRange(
   await new RangeDeletion(dependencies, range, run).execute();
 }
 
-const linearizable: Strength = { kind: 'level', level: 'linearizable' };
+/** A scan at a weaker consistency level could miss keys. The deletion would then report success without deleting them. */
+function readLevelOf({ bucket, level }: DeleteRange): ConsistencyLevel {
+  if (bucket.conflictPolicy === 'linearizable') return 'linearizable';
+  return level ?? quorumAtLeast(bucket.readLevel, bucket.replication);
+}
+
+function strengthMessage(level: ConsistencyLevel): ReadOptions['strength'] {
+  return { $case: 'consistency', value: levelMessage(level) };
+}
 
 class RangeDeletion {
   readonly #deps: DeleteRangeDependencies;
@@ -87,18 +107,16 @@ class RangeDeletion {
     this.#range = range;
     this.#run = run;
     const { node, throttle } = dependencies;
-    this.#responses = new ScanResponses(range.bucket, ReadOptions.create({ omitData: true }), node);
+    const options = ReadOptions.create({ omitData: true, strength: strengthMessage(readLevelOf(range)) });
+    this.#responses = new ScanResponses(range.bucket, options, node);
     this.#throttle = slowerThrottle({ env: node.env, throttle }, 'keys', range.keysPerSecondMax, run.signal);
   }
 
   async execute(): Promise<void> {
     const { scans, node } = this.#deps;
-    const { bucket, range } = this.#range;
-    // A scan at a weaker consistency level could miss keys. The deletion would then report success without deleting them.
-    const strength =
-      bucket.conflictPolicy === 'linearizable'
-        ? linearizable
-        : quorumAtLeast(bucket.readLevel, bucket.replication);
+    const { bucket, range, level } = this.#range;
+    const strength: Strength = { kind: 'level', level: readLevelOf(this.#range) };
+    const width = level === 'each-quorum' ? distantDeletesMax : deletesMax;
     let from = scanStart;
     for (let attempt = 1; !this.#run.signal.aborted; attempt++) {
       try {
@@ -113,9 +131,9 @@ class RangeDeletion {
         });
         for await (const { found, next } of keys) {
           if (this.#run.signal.aborted) return;
-          for (let at = 0; at < found.length; at += deletesMax) {
+          for (let at = 0; at < found.length; at += width) {
             if (this.#run.signal.aborted) return;
-            await Promise.all(found.slice(at, at + deletesMax).map((key) => this.#delete(key)));
+            await Promise.all(found.slice(at, at + width).map((key) => this.#delete(key)));
           }
           this.#report(next === undefined ? 1 : fractionDone(range, next.partition, scans.partitions));
           if (next === undefined) return;
@@ -134,7 +152,7 @@ class RangeDeletion {
   async #delete(found: FoundKey<GetResponse>): Promise<void> {
     const counters = this.#counters;
     counters.keys_seen++;
-    const { dryRun, writtenBefore, bucket } = this.#range;
+    const { dryRun, writtenBefore, bucket, level } = this.#range;
     if (dryRun) return;
     await this.#throttle.take(1, found.recordKey.length);
     if (this.#run.signal.aborted) return;
@@ -151,6 +169,7 @@ class RangeDeletion {
       key: splitRecordKey(found.recordKey),
       causality: { $case: 'context', value: context },
       keepsLater: bucket.conflictPolicy === 'last-write-wins',
+      options: level && { strength: strengthMessage(level) },
     });
     const { operations, node } = this.#deps;
     const { status, result } = await operations.execute(

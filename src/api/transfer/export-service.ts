@@ -1,6 +1,6 @@
 import { type Permission, rangeTarget } from '../../core/access/permission.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
-import type { Strength } from '../../core/coordinator/consistency-level.ts';
+import { bulkLevelOf, inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { decodeLinearizableRecord } from '../../core/linearizable/linearizable-record-codec.ts';
@@ -72,22 +72,25 @@ export async function exportRecords(
 }
 
 function exportOf(
-  { range, resumeToken }: ExportRequest,
+  { range, resumeToken, local }: ExportRequest,
   node: OperationDependencies,
 ): ScanStreamOptions<ExportedRecord, ExportedRecord, ExportResponse> {
   const named = namedRange(range, node.buckets, node.limits);
   const { bucket } = named;
   const isLinearizable = bucket.conflictPolicy === 'linearizable';
   const target = ExportRequest.create({ range: { ...range, bucket: bucket.name } });
+  const region = node.region?.();
+  const strength =
+    region === undefined ? quorum : inRegion({ kind: 'level', level: bulkLevelOf(local) }, region);
   return {
     named,
-    strength: isLinearizable ? linearizable : quorum,
+    strength: isLinearizable ? linearizable : strength,
     resumeToken,
     // The prefix prevents a Scan token for the same range from being used to resume an export.
     target: Buffer.concat([Buffer.from('export '), ExportRequest.encode(target).finish()]),
     records: true,
     withDeleted: !isLinearizable,
-    read: (recordKey) => readRecord(bucket, recordKey, node),
+    read: (recordKey) => readRecord(bucket, recordKey, strength, node),
     rowOf: (found) => {
       if (found.kind === 'read')
         return { row: found.read, bytes: encodeMessage(ExportedRecord, found.read).length };
@@ -122,11 +125,12 @@ function heldRecord(
 async function readRecord(
   bucket: Bucket,
   recordKey: Uint8Array,
+  strength: Strength,
   node: OperationDependencies,
 ): Promise<ExportedRecord | undefined> {
   const deadlineMs = node.env.clock.monotonicMs() + readMs;
   if (bucket.conflictPolicy !== 'linearizable') {
-    const how = { strength: quorum, fallback: [], minContext: undefined, deadlineMs };
+    const how = { strength, fallback: [], minContext: undefined, deadlineMs };
     const { record } = await node.coordination.read({ bucket, recordKey, ...how });
     return record && exportedRecord(recordKey, record);
   }

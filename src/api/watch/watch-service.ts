@@ -4,6 +4,7 @@ import { status } from '@grpc/grpc-js';
 import { keyTarget, rangeTarget, type Target } from '../../core/access/permission.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import { type ContextTokens, decodeRecord } from '../../core/causality/record-codec.ts';
+import { quorumLevelOf, responsesNeeded, type Strength } from '../../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
@@ -32,6 +33,7 @@ import type { WatchDependencies, WatchMessage } from '../../watch/watcher.ts';
 import { type KeyLimits, namedKey } from '../key-value/named-key.ts';
 import { decodeResult, encodeOperation } from '../key-value/operation.ts';
 import { getResponseOf } from '../key-value/read-response.ts';
+import { levelOf } from '../key-value/request-options.ts';
 import { stateResponse } from '../linearizable/linearizable-reads.ts';
 import { namedRange } from '../scan/named-range.ts';
 
@@ -122,6 +124,26 @@ export function watchTarget(
   return { bucket, keys: { kind: 'range', range }, scope: scopeOf(range.from, range.to) };
 }
 
+/** Returns the quorum level that `synced` refers to. Throws OperationError if the bucket can't be read at the requested level. */
+function syncedLevelOf(
+  { consistency = 0 }: WatchRequest,
+  bucket: Bucket,
+  region: string | undefined,
+): Strength {
+  const level = levelOf(consistency, 'consistency') ?? bucket.readLevel;
+  if (isLinearizable(bucket)) {
+    if (level === 'quorum' || level === 'linearizable') return { kind: 'level', level: 'quorum', region };
+    throw invalid(
+      'consistency',
+      'must be LINEARIZABLE, QUORUM or unspecified, because the bucket is linearizable',
+    );
+  }
+  const strength: Strength = { kind: 'level', level, region };
+  const needed = responsesNeeded(strength, bucket.replication, 'read');
+  if (needed.kind === 'invalid') throw invalid('consistency', needed.problem);
+  return quorumLevelOf(strength);
+}
+
 const nothing = new Uint8Array(0);
 
 function scopeOf(from: Uint8Array, to: Uint8Array): Uint8Array {
@@ -170,13 +192,18 @@ class ClientWatch {
   async run(): Promise<void> {
     const { watch, watchTokens } = this.#deps;
     const { resumeToken, includeCurrent } = this.#request;
+    const strength = syncedLevelOf(this.#request, this.#target.bucket, watch.layout.regionOf?.(watch.self));
     const resume =
       resumeToken.length === 0 ? undefined : watchTokens.decode(resumeToken, this.#scope, 'resume_token');
     const client = new AbortController();
     if (this.#call.cancelled) client.abort();
     this.#call.onCancel(() => client.abort());
     const watcher = { signal: client.signal, notify: (message: WatchMessage) => this.#notify(message) };
-    await runWatch(watch, { keys: this.#target.keys, isCurrentWanted: includeCurrent, resume }, watcher);
+    await runWatch(
+      watch,
+      { keys: this.#target.keys, isCurrentWanted: includeCurrent, strength, resume },
+      watcher,
+    );
   }
 
   async #notify(message: WatchMessage): Promise<void> {

@@ -126,9 +126,22 @@ export function restoreGroupsOf(
   return [...whole, ...regional].map((set) => ({ ...set, responses: restoreResponsesOf(set.nodes.length) }));
 }
 
-/** Returns response groups that require a majority of each replica set. */
-export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
-  return owners.map((nodes) => ({ nodes, responses: quorumOf(nodes.length) }));
+const quorum: Strength = { kind: 'level', level: 'quorum' };
+
+/**
+ * Returns the quorum level with the same reach as `strength`: LOCAL_QUORUM for the local levels, EACH_QUORUM for itself, and QUORUM
+ * for all others. An operation uses it for the reads that it makes on its own, so that a local request stays in its region.
+ */
+export function quorumLevelOf(strength: Strength): Strength {
+  const { region } = strength;
+  if (region === undefined) return quorum;
+  if (isLocalLevel(strength)) return { kind: 'level', level: 'local-quorum', region };
+  return strength.kind === 'level' && strength.level === 'each-quorum' ? strength : { ...quorum, region };
+}
+
+/** Returns the nodes that belong to at least one of the groups. */
+export function nodesWithin(groups: readonly ResponseGroup[], nodes: readonly NodeId[]): readonly NodeId[] {
+  return nodes.filter((node) => groups.some((group) => group.nodes.includes(node)));
 }
 
 /**
@@ -244,12 +257,19 @@ export function mostResponses(groups: readonly ResponseGroup[]): number {
   return most;
 }
 
+/**
+ * Returns the level of a bulk operation in a cluster with regions. The default is EACH_QUORUM, because QUORUM can miss a write at
+ * LOCAL_QUORUM. `isLocal` gives up the other regions' recent writes, so that the operation works while they are unreachable.
+ */
+export function bulkLevelOf(isLocal: boolean | undefined): ConsistencyLevel {
+  return isLocal === true ? 'local-quorum' : 'each-quorum';
+}
+
 /** Returns the stronger of the given read level and QUORUM. */
-export function quorumAtLeast(level: ConsistencyLevel, n: number): Strength {
-  const wanted: Strength = { kind: 'level', level };
-  const needed = responsesNeeded(wanted, n, 'read');
+export function quorumAtLeast(level: ConsistencyLevel, n: number): ConsistencyLevel {
+  const needed = responsesNeeded({ kind: 'level', level }, n, 'read');
   const isEnough = needed.kind === 'required' && needed.responses >= quorumOf(n);
-  return isEnough ? wanted : { kind: 'level', level: 'quorum' };
+  return isEnough ? level : 'quorum';
 }
 
 /** Returns the number of responses needed from N replicas. A level that needs more than N is rejected, never lowered. */

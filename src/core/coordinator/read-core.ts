@@ -6,6 +6,8 @@
  * - Each `ResponseGroup` must get its required responses.
  * - At QUORUM and above, stale replicas are repaired until the result meets the level in each group. This makes quorum reads
  *   monotonic.
+ * - Replicas outside the groups, such as those in other regions at a local level, are queried only for a missing `minContext`. They
+ *   never count toward the level, and are never repaired.
  */
 
 import { assert } from '../assert.ts';
@@ -22,7 +24,7 @@ import {
   type ResponseGroup,
   replicasMax,
 } from './consistency-level.ts';
-import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
+import { type ReplicaFailure, type ReplicaFailureReason, type Shortfall, shortfallOf } from './failure.ts';
 
 /** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */
 export type Digest = string;
@@ -91,6 +93,8 @@ export class ReadCore {
   #groupBits: readonly number[] | undefined;
   #blockingRepair: boolean;
   #merged: Held | undefined;
+  /** True if the search for `minContext` no longer waits for the replicas in the groups before it queries the others. */
+  #isWidened = false;
 
   constructor(options: ReadCoreOptions) {
     this.#options = options;
@@ -197,8 +201,19 @@ export class ReadCore {
 
   /** Queries one extra replica because a response is slow. */
   hedge(): ReadStep {
-    const next = this.#unasked(1);
+    const spareBits = this.#memberBits & ~this.#askedBits;
+    // An extra response from one region can't make up for a slow replica in another.
+    let neededBits = 0;
+    for (const [at, { region }] of this.#groups.entries())
+      if (region !== undefined && this.#lacksResponses(at, this.#respondedBits))
+        neededBits |= this.#bitsOfGroup(at);
+    const next = this.#nodesOf(spareBits & neededBits || spareBits).slice(0, 1);
     return next.length === 0 ? { kind: 'wait' } : this.#ask(next);
+  }
+
+  /** Lets the search for `minContext` go beyond the groups, even if a slow replica in the groups has not responded. */
+  widen(): void {
+    this.#isWidened = true;
   }
 
   step(): ReadStep {
@@ -230,7 +245,7 @@ export class ReadCore {
     const { digest } = this.#merge();
     const nodes: NodeId[] = [];
     for (const [node, response] of this.#responses) {
-      if (response.digest !== digest && !this.#repairing?.has(node)) nodes.push(node);
+      if (response.digest !== digest && this.#canRepair(node)) nodes.push(node);
     }
     for (const node of this.#corrupt ?? none) {
       if (this.#restored?.get(node) !== digest && !this.#repairing?.has(node)) nodes.push(node);
@@ -259,10 +274,10 @@ export class ReadCore {
   }
 
   /** The response counts of the first group that has too few responses, or of the first group if the level is met. */
-  get shortfall(): { readonly required: number; readonly answered: number } {
+  get shortfall(): Shortfall {
     const hasResponded = (node: NodeId): boolean => this.#responses.has(node);
     const group = lackingGroup(this.#groups, hasResponded) ?? (this.#groups[0] as ResponseGroup);
-    return { required: group.responses, answered: countIn(group, hasResponded) };
+    return shortfallOf(group, countIn(group, hasResponded));
   }
 
   get failures(): readonly ReplicaFailure[] {
@@ -274,13 +289,14 @@ export class ReadCore {
     return { kind: 'ask', records: first.slice(0, 1), digests: first.slice(1) };
   }
 
-  /** Called when no response covers `minContext`. Queries all remaining replicas, and gives up only after all have responded. */
+  /** Looks for `minContext` on the rest of the groups, then on all other replicas. Gives up only after all have responded. */
   #reach(): ReadStep {
-    const rest = this.#unasked(this.#options.candidates.length);
+    const isAwaiting = this.#awaitedBits !== 0;
+    const spareBits = this.#memberBits & ~this.#askedBits;
+    const isWide = this.#isWidened || (spareBits === 0 && !isAwaiting);
+    const rest = this.#nodesOf(isWide ? ~this.#askedBits : spareBits);
     if (rest.length > 0) return this.#ask(rest);
-    return this.#responses.size + this.failures.length < this.asked
-      ? { kind: 'wait' }
-      : { kind: 'context-not-reached' };
+    return isAwaiting ? { kind: 'wait' } : { kind: 'context-not-reached' };
   }
 
   /** Sends the merged record to all stale replicas. Completes as soon as enough replicas have it to meet the level. */
@@ -291,7 +307,7 @@ export class ReadCore {
     let holderBits = 0;
     for (const [node, response] of this.#responses) {
       if (response.digest === digest) holderBits |= this.#bitOf(node);
-      else if (!this.#repairing?.has(node)) behind.push(node);
+      else if (this.#canRepair(node)) behind.push(node);
     }
     const { restoreFrom } = this.#options;
     for (const node of this.#corrupt ?? none) {
@@ -411,13 +427,19 @@ export class ReadCore {
     return bit;
   }
 
-  #unasked(count: number): NodeId[] {
-    const nodes: NodeId[] = [];
-    for (const node of this.#options.candidates) {
-      if (nodes.length === count) break;
-      if ((this.#askedBits & this.#bitOf(node)) === 0) nodes.push(node);
-    }
-    return nodes;
+  /** The candidates that belong to at least one group. */
+  get #memberBits(): number {
+    let bits = 0;
+    for (let at = 0; at < this.#groups.length; at++) bits |= this.#bitsOfGroup(at);
+    return bits & (2 ** this.#options.candidates.length - 1);
+  }
+
+  #canRepair(node: NodeId): boolean {
+    return (this.#memberBits & this.#bitOf(node)) !== 0 && !this.#repairing?.has(node);
+  }
+
+  #nodesOf(bits: number): NodeId[] {
+    return this.#options.candidates.filter((_, at) => (bits & (1 << at)) !== 0);
   }
 
   /** Queries more replicas. It requests full records, because a mismatched digest would cost yet another round trip. */

@@ -7,13 +7,15 @@
  */
 
 import type { Crc32 } from '../binary.ts';
+import type { ResponseGroup } from '../coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../identity.ts';
 
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 
 /**
  * Builds a short list of nodes greedily. For each partition that has no replica in the list yet, it adds the first live replica.
- * `self` comes first if it is a replica, because reading from it needs no network hop. Returns `undefined` if some partition has no
+ * `self` comes first if it is a replica, because reading from it needs no network hop. Local replicas come before those in
+ * other regions, so a remote replica gets only the partitions without a live local one. Returns `undefined` if some partition has no
  * live replica.
  */
 export function chooseReplicas(
@@ -21,17 +23,22 @@ export function chooseReplicas(
   replicasOf: ReplicasOf,
   self: NodeId,
   isUp: (node: NodeId) => boolean,
+  isLocal: (node: NodeId) => boolean = () => true,
 ): readonly NodeId[] | undefined {
   const chosen: NodeId[] = [];
   if (isUp(self) && partitions.some((partition) => replicasOf(partition).includes(self))) chosen.push(self);
-  for (const partition of partitions) {
-    const replicas = replicasOf(partition);
-    if (replicas.some((node) => chosen.includes(node))) continue;
-    const replica = replicas.find(isUp);
-    if (replica === undefined) return undefined;
-    chosen.push(replica);
-  }
-  return chosen;
+  const cover = (canChoose: (node: NodeId) => boolean): boolean => {
+    let isCovered = true;
+    for (const partition of partitions) {
+      const replicas = replicasOf(partition);
+      if (replicas.some((node) => chosen.includes(node))) continue;
+      const replica = replicas.find(canChoose);
+      if (replica === undefined) isCovered = false;
+      else chosen.push(replica);
+    }
+    return isCovered;
+  };
+  return cover((node) => isLocal(node) && isUp(node)) || cover(isUp) ? chosen : undefined;
 }
 
 /**
@@ -73,4 +80,9 @@ export function planSum(plan: Uint16Array, crc32: Crc32): number {
  */
 export function othersNeeded(copies: number, quorum: number): number {
   return copies - quorum;
+}
+
+/** Returns how many of a group's replicas must hold some data, including any that has it already, so that every read sees it. */
+export function holdersNeeded({ nodes, responses }: ResponseGroup): ResponseGroup {
+  return { nodes, responses: othersNeeded(nodes.length, responses) + 1 };
 }

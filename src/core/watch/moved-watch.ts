@@ -17,12 +17,14 @@ export interface WatchedReplicas {
   readonly partitions: readonly PartitionId[];
   readonly replicasOf: ReplicasOf;
   readonly self: NodeId;
+  /** Returns whether a node is in the same region as `self`. Such replicas are preferred. */
+  readonly isLocal?: (node: NodeId) => boolean;
 }
 
 /** Returns the replicas and positions to follow. Returns `point` itself if they are unchanged, or `undefined` if there is a gap. */
 export function moveWatch(
   point: ResumePoint,
-  { partitions, replicasOf, self }: WatchedReplicas,
+  { partitions, replicasOf, self, isLocal }: WatchedReplicas,
   canResume: (place: LogPlace) => boolean,
 ): Pick<ResumePoint, 'places' | 'others' | 'ahead'> | undefined {
   const left = point.places.filter((place) => !canResume(place));
@@ -47,7 +49,10 @@ export function moveWatch(
     const candidates = replicas
       .flatMap((node) => others.get(node) ?? [])
       .filter((place) => !isLeft(place) && canResume(place));
-    const place = candidates.find(({ node }) => node === (taker ?? self)) ?? candidates[0];
+    const place =
+      candidates.find(({ node }) => node === (taker ?? self)) ??
+      candidates.find(({ node }) => isLocal?.(node)) ??
+      candidates[0];
     if (place === undefined || (taker !== undefined && place.node !== taker)) return undefined;
     const known = next.get(place.node);
     if (known !== undefined && known.log !== place.log) return undefined;

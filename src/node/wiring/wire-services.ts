@@ -31,6 +31,7 @@ export function wireServices(
     hash64,
     buckets,
     layout: () => layout,
+    region: () => layout.region,
     placementFor,
     viewOf: (node: NodeId) => viewOfNode(parts, config, node),
     onViewChange: (listener: () => void) => parts.peers.onViewChange(listener),

@@ -92,7 +92,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     patches: [
       {
         file: 'src/watch/settled-changes.ts',
-        was: 'if (this.#isSettled(share, position)) return true;',
+        was: 'if (this.#isSettled(share, groups, position)) return true;',
         becomes: 'if (position >= 0) return true;',
       },
     ],

@@ -644,6 +644,12 @@ export interface FollowChanges {
   partition: number;
   /** For LIST, the last record key returned from that partition so far. Empty to start at the beginning. */
   after: Uint8Array;
+  /** For SETTLE, the region of the node that the client called. Unset without regions. */
+  region?:
+    | string
+    | undefined;
+  /** For SETTLE, the level of the reads that must return the changes. */
+  quorum?: FollowChanges_Quorum | undefined;
 }
 
 /** The step that the replica executes. */
@@ -655,8 +661,8 @@ export const FollowChanges_Step = {
   /** STEP_READ - Returns the records that changed after `position`. Waits up to `wait_ms` for the first change. */
   STEP_READ: 2,
   /**
-   * STEP_SETTLE - Waits up to `wait_ms` for all changes through `position` to be replicated widely enough that every QUORUM read
-   * returns them.
+   * STEP_SETTLE - Waits up to `wait_ms` for all changes through `position` to be replicated widely enough that every read at
+   * `quorum` returns them.
    */
   STEP_SETTLE: 3,
   /** STEP_LIST - Returns the stored records, starting from `partition` and `after`. */
@@ -712,6 +718,58 @@ export function followChanges_StepToJSON(object: FollowChanges_Step): string {
     case FollowChanges_Step.STEP_LIST:
       return "STEP_LIST";
     case FollowChanges_Step.UNRECOGNIZED:
+    default:
+      return "UNRECOGNIZED";
+  }
+}
+
+/** A quorum level in a cluster with regions. */
+export const FollowChanges_Quorum = {
+  /** QUORUM_UNSPECIFIED - QUORUM. */
+  QUORUM_UNSPECIFIED: 0,
+  /** QUORUM_LOCAL - LOCAL_QUORUM in `region`. */
+  QUORUM_LOCAL: 1,
+  /** QUORUM_EACH - EACH_QUORUM. */
+  QUORUM_EACH: 2,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type FollowChanges_Quorum = typeof FollowChanges_Quorum[keyof typeof FollowChanges_Quorum];
+
+export namespace FollowChanges_Quorum {
+  export type QUORUM_UNSPECIFIED = typeof FollowChanges_Quorum.QUORUM_UNSPECIFIED;
+  export type QUORUM_LOCAL = typeof FollowChanges_Quorum.QUORUM_LOCAL;
+  export type QUORUM_EACH = typeof FollowChanges_Quorum.QUORUM_EACH;
+  export type UNRECOGNIZED = typeof FollowChanges_Quorum.UNRECOGNIZED;
+}
+
+export function followChanges_QuorumFromJSON(object: any): FollowChanges_Quorum {
+  switch (object) {
+    case 0:
+    case "QUORUM_UNSPECIFIED":
+      return FollowChanges_Quorum.QUORUM_UNSPECIFIED;
+    case 1:
+    case "QUORUM_LOCAL":
+      return FollowChanges_Quorum.QUORUM_LOCAL;
+    case 2:
+    case "QUORUM_EACH":
+      return FollowChanges_Quorum.QUORUM_EACH;
+    case -1:
+    case "UNRECOGNIZED":
+    default:
+      return FollowChanges_Quorum.UNRECOGNIZED;
+  }
+}
+
+export function followChanges_QuorumToJSON(object: FollowChanges_Quorum): string {
+  switch (object) {
+    case FollowChanges_Quorum.QUORUM_UNSPECIFIED:
+      return "QUORUM_UNSPECIFIED";
+    case FollowChanges_Quorum.QUORUM_LOCAL:
+      return "QUORUM_LOCAL";
+    case FollowChanges_Quorum.QUORUM_EACH:
+      return "QUORUM_EACH";
+    case FollowChanges_Quorum.UNRECOGNIZED:
     default:
       return "UNRECOGNIZED";
   }
@@ -5185,6 +5243,8 @@ function createBaseFollowChanges(): FollowChanges {
     waitMs: 0,
     partition: 0,
     after: noBytes,
+    region: undefined,
+    quorum: undefined,
   };
 }
 
@@ -5216,6 +5276,12 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     }
     if (message.after.length !== 0) {
       writer.uint32(74).bytes(message.after);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(82).string(message.region);
+    }
+    if (message.quorum !== undefined) {
+      writer.uint32(88).int32(message.quorum);
     }
     return writer;
   },
@@ -5305,6 +5371,22 @@ export const FollowChanges: MessageFns<FollowChanges> = {
             message.after = reader.bytes();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.quorum = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5332,6 +5414,8 @@ export const FollowChanges: MessageFns<FollowChanges> = {
         : 0,
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
       after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+      quorum: isSet(object.quorum) ? followChanges_QuorumFromJSON(object.quorum) : undefined,
     };
   },
 
@@ -5364,6 +5448,12 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     if (message.after.length !== 0) {
       obj.after = base64FromBytes(message.after);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
+    if (message.quorum !== undefined) {
+      obj.quorum = followChanges_QuorumToJSON(message.quorum);
+    }
     return obj;
   },
 
@@ -5381,6 +5471,8 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     message.waitMs = object.waitMs ?? 0;
     message.partition = object.partition ?? 0;
     message.after = object.after ?? noBytes;
+    message.region = object.region ?? undefined;
+    message.quorum = object.quorum ?? undefined;
     return message;
   },
 };
