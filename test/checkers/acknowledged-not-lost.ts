@@ -27,7 +27,7 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, counterIn, coversParts, partsOf } from './clock-floor.ts';
 import { collectedDots, withCollected } from './collected.ts';
-import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
+import { copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
 import type {
   ClockEntries,
   DotName,
@@ -45,6 +45,7 @@ import {
   type KnownVersions,
   knownVersions,
 } from './known-versions.ts';
+import { copiesKept } from './regional-quorums.ts';
 
 const name = 'acknowledged-not-lost';
 
@@ -54,20 +55,8 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
   checkContexts(key, known, violations);
   if (known.doneWrites.length === 0) return violations;
 
-  const losses = lossesOfReplicas(key, run);
   const replicas = key.homes.length;
-  const left = (write: DoneWrite): number => {
-    const { acked, hinted, coordinator } = write.outcome;
-    const { invokedMs } = write;
-    const stored = acked > 0 ? copiesLeft(losses, replicas, copiesOf(key, write), invokedMs, run.endedMs) : 0;
-    if (hinted === 0) return stored;
-    const lostDisks = new Set(
-      run.memoryLosses
-        .filter(({ atMs, lost }) => lost !== 'unsynced' && atMs >= invokedMs)
-        .map(({ node }) => node),
-    );
-    return lostDisks.has(coordinator) ? stored : Math.max(stored, hinted - lostDisks.size);
-  };
+  const left = (write: DoneWrite): number => copiesOrHintsKept(key, run, write, run.endedMs);
   const promised = known.doneWrites.filter((write) => write.outcome.dot !== undefined && left(write) > 0);
 
   const intact = key.replicas.every((replica) => replica.record !== 'damaged');
@@ -105,6 +94,26 @@ export function acknowledgedNotLost(key: KeyHistory, run: RunHistory): readonly 
     }
   }
   return violations;
+}
+
+/** Returns how many copies of an acknowledged write, or hints for it, must remain at `untilMs`. */
+export function copiesOrHintsKept(
+  key: Pick<KeyHistory, 'bucket' | 'key' | 'homes' | 'formerReplicas' | 'replicasLeast' | 'placements'>,
+  run: Pick<RunHistory, 'memoryLosses'>,
+  write: DoneWrite,
+  untilMs: number,
+): number {
+  const { acked, hinted, coordinator } = write.outcome;
+  const copies = copiesOf(key, write);
+  const stored =
+    acked > 0 ? copiesKept(key, lossesOfReplicas(key, run), { attempt: write, copies }, untilMs) : 0;
+  if (hinted === 0) return stored;
+  const lostDisks = new Set(
+    run.memoryLosses
+      .filter(({ atMs, lost }) => lost !== 'unsynced' && atMs >= write.invokedMs)
+      .map(({ node }) => node),
+  );
+  return lostDisks.has(coordinator) ? stored : Math.max(stored, hinted - lostDisks.size);
 }
 
 function ackText(write: DoneWrite): string {

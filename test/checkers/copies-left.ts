@@ -27,12 +27,15 @@ export function responsesOf(level: HistoryLevel, n: number): number {
   switch (level) {
     case 'any':
     case 'one':
+    case 'local-one':
       return 1;
     case 'two':
       return 2;
     case 'three':
       return 3;
     case 'quorum':
+    case 'local-quorum':
+    case 'each-quorum':
       return quorumOf(n);
     case 'all':
       return n;
@@ -46,20 +49,22 @@ export function levelOfAnyNumber(level: HistoryLevel): HistoryLevel {
 
 /**
  * Returns how many replicas hold an acknowledged write. After a membership change, the response may have counted nodes from two
- * replica sets, so only the level gives a bound for each set. A hint may have replaced any of those copies.
+ * replica sets, so only the level gives a bound for each set. A hint may have replaced any of those copies. With regions,
+ * `regional-quorums.ts` applies that bound to each placement.
  */
 export function copiesOf(
   {
     homes: replicas,
     formerReplicas = [],
     replicasLeast,
-  }: Pick<KeyHistory, 'homes' | 'formerReplicas' | 'replicasLeast'>,
+    placements,
+  }: Pick<KeyHistory, 'homes' | 'formerReplicas' | 'replicasLeast' | 'placements'>,
   {
     level,
     outcome: { acked, synced, hinted },
   }: { readonly level: HistoryLevel; readonly outcome: Copies & { readonly hinted: number } },
 ): Copies {
-  if (formerReplicas.length === 0) return { acked, synced };
+  if (formerReplicas.length === 0 || placements !== undefined) return { acked, synced };
   const counted = replicasLeast === undefined ? level : levelOfAnyNumber(level);
   const certain = Math.max(0, responsesOf(counted, replicas.length) - hinted);
   return { acked: Math.min(acked, certain), synced: Math.min(synced, certain) };

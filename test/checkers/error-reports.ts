@@ -20,6 +20,7 @@ import { attemptText, violationOf } from './attempt-text.ts';
 import { responsesOf } from './copies-left.ts';
 import type { Attempt, KeyHistory, ReadAttempt, Violation, WriteAttempt } from './history.ts';
 import type { DoneRead, DoneWrite } from './known-versions.ts';
+import { responsesNeeded } from './regional-quorums.ts';
 
 const name = 'error-reports';
 
@@ -202,13 +203,10 @@ function misfit(key: KeyHistory, attempt: Attempt, why: number): string | undefi
   }
 }
 
-function writeReportProblem(
-  key: KeyHistory,
-  { outcome, action, level, sloppy, durability }: DoneWrite,
-): string | undefined {
+function writeReportProblem(key: KeyHistory, write: DoneWrite): string | undefined {
+  const { outcome, action, level, sloppy, durability } = write;
   const { acked, synced, hinted, replayed } = outcome;
   if (action === 'touch' && (replayed || outcome.dot === undefined)) return undefined;
-  const replicas = key.replicasLeast ?? key.homes.length;
   const owners = ownersMax(key);
   if (acked > owners || synced > acked)
     return `reported ${acked} acknowledgments (${synced} fsynced) from ${owners} replicas`;
@@ -217,7 +215,7 @@ function writeReportProblem(
   if (level === 'any' && hinted > 0) return undefined;
   if (acked + hinted > owners)
     return `reported ${acked} acknowledgments and ${hinted} hints, but there are only ${owners} replicas`;
-  const needed = responsesOf(level, replicas);
+  const needed = neededBy(key, write);
   if (acked + hinted < needed)
     return `succeeded with ${acked} acknowledgments and ${hinted} hints, but its level needs ${needed}`;
   const mustSync = durability === 'sync-quorum' ? needed : durability === 'sync-one' ? 1 : 0;
@@ -226,16 +224,22 @@ function writeReportProblem(
     : undefined;
 }
 
-function readReportProblem(key: KeyHistory, { outcome, level }: DoneRead): string | undefined {
-  const { answered: responded, agreed } = outcome;
-  const replicas = key.replicasLeast ?? key.homes.length;
+function readReportProblem(key: KeyHistory, read: DoneRead): string | undefined {
+  // The rows of a scan have no report.
+  if (read.node === '') return undefined;
+  const { answered: responded, agreed } = read.outcome;
   const owners = ownersMax(key);
   if (responded > owners || agreed > responded)
     return `reported ${responded} responses (${agreed} matching) from ${owners} replicas`;
-  const needed = responsesOf(level, replicas);
+  const needed = neededBy(key, read);
   return responded < needed
     ? `succeeded with ${responded} responses, but its level needs ${needed}`
     : undefined;
+}
+
+function neededBy(key: KeyHistory, attempt: Attempt): number {
+  if (key.placements !== undefined) return responsesNeeded(key, attempt);
+  return responsesOf(attempt.level, key.replicasLeast ?? key.homes.length);
 }
 
 /** During a membership change, requests go to both the old and the new replicas. */

@@ -18,7 +18,16 @@ export interface SeenContext {
   readonly dots: readonly DotName[];
 }
 
-export type HistoryLevel = 'any' | 'one' | 'two' | 'three' | 'quorum' | 'all';
+export type HistoryLevel =
+  | 'any'
+  | 'one'
+  | 'two'
+  | 'three'
+  | 'quorum'
+  | 'all'
+  | 'local-one'
+  | 'local-quorum'
+  | 'each-quorum';
 
 /** One write request sent to one node. */
 export interface WriteAttempt {
@@ -29,6 +38,8 @@ export interface WriteAttempt {
   readonly write: number;
   readonly client: string;
   readonly node: string;
+  /** The node's region, if the cluster has regions. */
+  readonly region?: string | undefined;
   readonly bucket: string;
   readonly key: string;
   readonly action: 'put' | 'delete' | 'touch';
@@ -81,7 +92,9 @@ export interface ReadAttempt {
   readonly kind: 'read';
   readonly id: number;
   readonly client: string;
+  /** Empty for the row of a scan, which may use several nodes. */
   readonly node: string;
+  readonly region?: string | undefined;
   readonly bucket: string;
   readonly key: string;
   readonly level: HistoryLevel;
@@ -181,6 +194,14 @@ export interface WitnessedVersion extends SeenVersion {
   readonly fingerprint: number;
 }
 
+/** A key's replicas in each region, and the period in which requests had to meet their level among them. */
+export interface KeyPlacement {
+  /** A region without copies has no entry. */
+  readonly replicas: Readonly<Record<string, readonly string[]>>;
+  readonly fromMs: number;
+  readonly untilMs: number;
+}
+
 /** The history of one key. Keys are checked independently, because no guarantee spans keys. */
 export interface KeyHistory {
   readonly bucket: string;
@@ -192,6 +213,8 @@ export interface KeyHistory {
   readonly formerReplicas?: readonly string[] | undefined;
   /** The lowest replication factor during the run. Absent if it never changed. */
   readonly replicasLeast?: number | undefined;
+  /** Every placement of the key, oldest first. Absent if the cluster has no regions. */
+  readonly placements?: readonly KeyPlacement[] | undefined;
   /** Sorted by ID. */
   readonly attempts: readonly Attempt[];
   /** Every version that any replica stored, including conflicting versions with one dot. Empty without an observer. */

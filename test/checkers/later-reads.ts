@@ -7,21 +7,19 @@
  */
 
 import { ClockFloor } from './clock-floor.ts';
-import { type Copies, copiesLeft, lossesOfReplicas, responsesOf } from './copies-left.ts';
+import { lossesOfReplicas } from './copies-left.ts';
 import type { Attempt, ClockEntries, DotName, KeyHistory, RunHistory } from './history.ts';
 import { type DoneRead, knownVersions } from './known-versions.ts';
+import { mustSee, placementsDuring, type Stored } from './regional-quorums.ts';
 
 /** An operation that later reads must reflect. */
-export interface Source {
-  readonly attempt: Attempt;
-  readonly copies: Copies;
+export interface Source extends Stored {
   readonly clock: ClockEntries;
   readonly dots: readonly DotName[];
 }
 
 interface Group {
-  readonly copies: Copies;
-  readonly fromMs: number;
+  readonly first: Stored;
   readonly floor: ClockFloor<Attempt>;
 }
 
@@ -36,11 +34,10 @@ export function checkLaterReads(
   check: (read: DoneRead, floor: ClockFloor<Attempt>) => void,
 ): void {
   if (sources.length === 0) return;
-  const replicas = key.homes.length;
   const losses = lossesOfReplicas(key, run);
   const inOrder = [...sources].sort((a, b) => a.attempt.returnedMs - b.attempt.returnedMs);
   const reads = [...knownVersions(key).doneReads].sort((a, b) => a.invokedMs - b.invokedMs);
-  const groups = new Map<number, Group>();
+  const groups = new Map<string, Group>();
   let next = 0;
   for (const read of reads) {
     for (; next < inOrder.length; next++) {
@@ -48,19 +45,24 @@ export function checkLaterReads(
       if (attempt.returnedMs > read.invokedMs) break;
       let epoch = 0;
       while (epoch < losses.length && (losses[epoch]?.atMs ?? 0) < attempt.invokedMs) epoch++;
-      const name = (epoch * 64 + copies.acked) * 64 + copies.synced;
+      const name = `${epoch} ${copies.acked} ${copies.synced} ${regionalName(key, attempt)}`;
       let group = groups.get(name);
       if (group === undefined) {
-        group = { copies, fromMs: attempt.invokedMs, floor: new ClockFloor() };
+        group = { first: { attempt, copies }, floor: new ClockFloor() };
         groups.set(name, group);
       }
       group.floor.raise(clock, attempt);
       for (const dot of dots) group.floor.addDot(dot, attempt);
     }
-    const responses = responsesOf(read.level, replicas);
-    for (const { copies, fromMs, floor } of groups.values()) {
-      if (copiesLeft(losses, replicas, copies, fromMs, read.returnedMs) + responses > replicas)
-        check(read, floor);
-    }
+    for (const { first, floor } of groups.values()) if (mustSee(key, losses, first, read)) check(read, floor);
   }
+}
+
+/** Returns a text that is equal for two attempts only if they leave their copies in the same regions. */
+function regionalName(key: KeyHistory, attempt: Attempt): string {
+  if (key.placements === undefined) return '';
+  const { level, region, invokedMs } = attempt;
+  const name = `${level} ${region} ${placementsDuring(key, invokedMs, Number.POSITIVE_INFINITY).length}`;
+  if (attempt.kind === 'read' || attempt.outcome.kind !== 'done') return name;
+  return `${name} ${attempt.durability} ${attempt.outcome.hinted}`;
 }

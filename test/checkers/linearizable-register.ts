@@ -17,11 +17,12 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { withCollected } from './collected.ts';
-import { lossesOfReplicas, quorumOf, responsesOf } from './copies-left.ts';
-import type { KeyHistory, RunHistory, SeenContext, Violation, WriteAttempt } from './history.ts';
+import { lossesOfReplicas } from './copies-left.ts';
+import type { Attempt, KeyHistory, RunHistory, SeenContext, Violation, WriteAttempt } from './history.ts';
 import { seenCovers } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
 import { checkLinearizable, type SequentialModel, type TimedOperation } from './linearizability.ts';
+import { isLocal, isQuorum } from './regional-quorums.ts';
 
 const name = 'linearizable-register';
 
@@ -93,14 +94,17 @@ function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
     return { kind: 'not-applicable', why: 'the bucket uses last-write-wins' };
   if (lossesOfReplicas(key, run).length > 0) return { kind: 'not-applicable', why: 'a replica lost data' };
   const known = knownVersions(key);
-  const writes = orderOf(known, quorumOf(key.homes.length), key.homes.length);
+  const writes = orderOf(known, key);
   if (typeof writes === 'string') return { kind: 'not-applicable', why: writes };
+
+  if (!haveCommonQuorums(key)) return { kind: 'not-applicable', why: 'its quorums do not overlap' };
 
   const operations: TimedOperation<RegisterOperation>[] = [];
   const behind: { readonly write?: OrderedWrite; readonly read?: DoneRead }[] = [];
   const positionsRead = new Set<number>();
   for (const read of known.doneReads) {
-    if (responsesOf(read.level, key.homes.length) < quorumOf(key.homes.length)) continue;
+    if (!sharesQuorums(key, read)) continue;
+    if (!isQuorum(key, read)) continue;
     const context = withCollected(key, read.outcome.context, read.returnedMs);
     const position = newestSeen(known, writes, read, context);
     positionsRead.add(position);
@@ -144,8 +148,20 @@ function check(key: KeyHistory, run: RunHistory): RegisterAssessment {
   }
 }
 
+/** Returns true unless the key's writes mix kinds of quorums, such as the local quorums of two regions. */
+function haveCommonQuorums(key: KeyHistory): boolean {
+  return knownVersions(key).writes.every((write) => sharesQuorums(key, write));
+}
+
+/** Returns true if the attempt uses the same kind of quorum as the key's first write. Without regions, there is only one kind. */
+function sharesQuorums(key: KeyHistory, attempt: Attempt): boolean {
+  const kindOf = ({ level, region }: Attempt): string =>
+    isLocal(level) ? `local ${region}` : level === 'each-quorum' ? level : 'global';
+  return key.placements === undefined || kindOf(attempt) === kindOf(knownVersions(key).writes[0] ?? attempt);
+}
+
 /** Returns the logical writes in the writer's order, or the reason why there is no such order. */
-function orderOf(known: KnownVersions, quorum: number, replicas: number): readonly OrderedWrite[] | string {
+function orderOf(known: KnownVersions, key: KeyHistory): readonly OrderedWrite[] | string {
   const ordered: OrderedWrite[] = [];
   let client: string | undefined;
   /** When the writer's previous writes had all returned. */
@@ -163,8 +179,7 @@ function orderOf(known: KnownVersions, quorum: number, replicas: number): readon
       if (attempt.action === 'touch') return 'it is touched';
       if (attempt.causality !== 'context') return 'it is written without a context';
       if (attempt.sloppy === true) return 'its writes use fallback nodes';
-      if (attempt.level === 'any' || responsesOf(attempt.level, replicas) < quorum)
-        return 'it is written below the quorum';
+      if (attempt.level === 'any' || !isQuorum(key, attempt)) return 'it is written below the quorum';
       happened = true;
       if (attempt.outcome.kind === 'done') returnMs = Math.min(returnMs, attempt.returnedMs);
     }

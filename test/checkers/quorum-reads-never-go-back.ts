@@ -11,6 +11,8 @@
  * assumed not to be buffered. A tombstone may be forgotten once it can be collected (`collected.ts`), but the values that it
  * deleted must stay deleted.
  *
+ * With regions, the same holds for any two levels that overlap (`regional-quorums.ts`).
+ *
  * Not checked: overlapping reads, individual dots in a response's context other than the write itself, and whether a hidden value
  * had really expired, because clocks differ.
  */
@@ -18,23 +20,23 @@
 import { attemptText, violationOf } from './attempt-text.ts';
 import { coversParts } from './clock-floor.ts';
 import { withCollected } from './collected.ts';
-import { copiesLeft, copiesOf, lossesOfReplicas, quorumOf, responsesOf } from './copies-left.ts';
+import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type { DotName, KeyHistory, RunHistory, Violation } from './history.ts';
 import { type DoneRead, type KnownVersions, knownVersions } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
+import { isQuorum, mustSee, responsesNeeded } from './regional-quorums.ts';
 
 const name = 'quorum-reads-never-go-back';
 
 export function quorumReadsNeverGoBack(key: KeyHistory, run: RunHistory): readonly Violation[] {
   const violations: Violation[] = [];
   const known = knownVersions(key);
-  const replicas = key.homes.length;
   const allSynced = known.writes.every((write) => write.durability === 'sync-quorum');
   const sources: Source[] = [];
   const repairing: DoneRead[] = [];
   for (const read of known.doneReads) {
-    const acked = responsesOf(read.level, replicas);
-    if (acked < quorumOf(replicas)) continue;
+    if (!isQuorum(key, read)) continue;
+    const acked = responsesNeeded(key, read);
     repairing.push(read);
     const copies = { acked, synced: allSynced ? acked : 0 };
     sources.push({ attempt: read, copies, clock: read.outcome.context.clock, dots: [] });
@@ -65,7 +67,6 @@ function shownAgain(
   allSynced: boolean,
   violations: Violation[],
 ): void {
-  const replicas = key.homes.length;
   const losses = lossesOfReplicas(key, run);
   const lastShown = new Map<DotName, DoneRead>();
   for (const read of known.doneReads) {
@@ -83,10 +84,9 @@ function shownAgain(
       if (read.returnedMs > later.invokedMs) continue;
       if (!coversParts(read.outcome.context.clock, version.parts)) continue;
       if (read.outcome.versions.some((shown) => shown.dot === dot)) continue;
-      const acked = responsesOf(read.level, replicas);
+      const acked = responsesNeeded(key, read);
       const copies = { acked, synced: allSynced ? acked : 0 };
-      const left = copiesLeft(losses, replicas, copies, read.invokedMs, later.returnedMs);
-      if (left + responsesOf(later.level, replicas) <= replicas) continue;
+      if (!mustSee(key, losses, { attempt: read, copies }, later)) continue;
       const message = `${attemptText(read)} saw that ${dot} was superseded, but ${attemptText(later)}, which started later, shows it`;
       violations.push(violationOf(name, key, [read, later], later.returnedMs, message));
       break;

@@ -10,7 +10,7 @@
 
 import { attemptText, violationOf } from './attempt-text.ts';
 import { ClockFloor, partsOf } from './clock-floor.ts';
-import { copiesLeft, copiesOf, lossesOfReplicas } from './copies-left.ts';
+import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type {
   Attempt,
   ClockEntries,
@@ -22,6 +22,7 @@ import type {
 } from './history.ts';
 import { type DoneWrite, knownVersions, supersededBy } from './known-versions.ts';
 import { checkLaterReads, type Source } from './later-reads.ts';
+import { copiesKept } from './regional-quorums.ts';
 
 export function reappearances(
   checker: string,
@@ -52,7 +53,7 @@ export function reappearances(
   const left = new ClockFloor<Attempt>();
   const losses = lossesOfReplicas(key, run);
   for (const { attempt, copies, clock, dots } of sources) {
-    if (copiesLeft(losses, key.homes.length, copies, attempt.invokedMs, run.endedMs) === 0) continue;
+    if (copiesKept(key, losses, { attempt, copies }, run.endedMs) === 0) continue;
     left.raise(clock, attempt);
     for (const dot of dots) left.addDot(dot, attempt);
   }

@@ -11,17 +11,20 @@
 
 import { groupOfText } from '../workload/key-text.ts';
 import { attemptText, violationOf } from './attempt-text.ts';
-import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from './copies-left.ts';
+import { copiesOf, lossesOfReplicas } from './copies-left.ts';
 import type { KeyHistory, RunHistory, Violation, WriteAttempt } from './history.ts';
 import { type DoneWrite, knownVersions } from './known-versions.ts';
+import { mustSee, type Request } from './regional-quorums.ts';
 
-/** A completed scan at QUORUM. */
+/** A completed scan. */
 export interface FinishedScan {
   readonly client: string;
   readonly bucket: string;
   readonly startedMs: number;
   readonly endedMs: number;
   readonly found: ReadonlySet<string>;
+  /** Defaults to QUORUM. */
+  readonly request?: Request | undefined;
   /** The scanned group, or `undefined` for the whole bucket. */
   readonly group?: string | undefined;
 }
@@ -53,7 +56,6 @@ export function scanFindsAll(run: RunHistory, scans: readonly FinishedScan[]): r
 /** Returns a write that requires the scan to return the key. */
 function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): DoneWrite | undefined {
   const { doneWrites, writes, byDot } = knownVersions(key);
-  const replicas = key.homes.length;
   const losses = lossesOfReplicas(key, run);
   const deadly = writes.filter(
     ({ outcome, action, ttlMs, invokedMs }) =>
@@ -69,8 +71,8 @@ function promisedWrite(key: KeyHistory, run: RunHistory, scan: FinishedScan): Do
     const begunMs = Math.min(...attempts.map(({ invokedMs }) => invokedMs));
     if (byDot.get(dot)?.mayBeHidden === true || deadly.some((other) => mayEnd(key, other, begunMs)))
       return false;
-    const left = copiesLeft(losses, replicas, copiesOf(key, write), write.invokedMs, scan.endedMs);
-    return left + responsesOf('quorum', replicas) > replicas;
+    const read = { level: 'quorum', ...scan.request, returnedMs: scan.endedMs } as const;
+    return mustSee(key, losses, { attempt: write, copies: copiesOf(key, write) }, read);
   });
 }
 

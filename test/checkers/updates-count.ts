@@ -7,6 +7,7 @@
  */
 
 import type { Violation } from './history.ts';
+import type { Request } from './regional-quorums.ts';
 
 export interface UpdateAttempt {
   readonly bucket: string;
@@ -18,6 +19,8 @@ export interface UpdateAttempt {
   readonly invokedMs: number;
   returnedMs: number;
   attempts: number;
+  /** With regions, the level and region of the latest attempt. */
+  request?: Request | undefined;
   outcome: 'done' | 'not-applied' | 'unknown';
 }
 
@@ -67,8 +70,9 @@ function removalProblems(
       ({ outcome, returnedMs }) =>
         outcome === 'not-applied' || (outcome === 'done' && returnedMs < invokedMs),
     );
-  const isBeforeOne = ({ outcome, returnedMs }: UpdateAttempt): boolean =>
-    outcome === 'done' && done.some(({ invokedMs }) => returnedMs < invokedMs);
+  const isBeforeOne = (addition: UpdateAttempt): boolean =>
+    addition.outcome === 'done' &&
+    done.some((removal) => addition.returnedMs < removal.invokedMs && overlap(addition, removal));
   const additions = updates.filter(({ member }) => member !== undefined && members.has(member));
   const least = additions.filter(isAfterAll).length;
   // A removal has seen the acknowledged attempt, but a replica that was down may still hold the other attempts.
@@ -78,4 +82,12 @@ function removalProblems(
   );
   if (value >= least && value <= most) return [];
   return [`the removed counter is ${value}, but must be from ${least} to ${most}`];
+}
+
+/** Returns true if the quorums of two updates must share a replica. A retry may have been answered for another region's attempt. */
+function overlap(addition: UpdateAttempt, removal: UpdateAttempt): boolean {
+  const [a, b] = [addition.request, removal.request];
+  if (a === undefined || b === undefined) return true;
+  if (a.level === 'each-quorum' || b.level === 'each-quorum') return true;
+  return a.level === b.level && (a.level === 'quorum' || (a.region === b.region && removal.attempts === 1));
 }

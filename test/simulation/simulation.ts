@@ -28,9 +28,9 @@ import { isLinearizable, type KeyName, pathOf, type SeedPlan } from './plan/seed
 import type { RunCounts, SeedResult } from './seed-result.ts';
 import { LivenessFailure, VirtualTime } from './virtual-time.ts';
 import { Cluster } from './world/cluster.ts';
+import { clusterId } from './world/node-config.ts';
 import { type ProgramOf, releasedProgram, thisRelease } from './world/node-program.ts';
 import { Operator } from './world/operator.ts';
-import { clusterId } from './world/simulated-process.ts';
 import { eventKind, type World } from './world/world.ts';
 
 export interface SimulationOptions {
@@ -391,10 +391,12 @@ class Simulation {
 
   #makeHistory(): RunHistory {
     const keys: KeyHistory[] = [];
-    // The storage formats for linearizable buckets and for key groups (which scanners write) include CRDT support.
+    // The storage formats for linearizable buckets, regions and key groups (which scanners write) include CRDT support.
     const { clients, scanners = 0 } = this.#plan;
     const mayBeCounter =
-      scanners > 0 || clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
+      scanners > 0 ||
+      this.#plan.regions !== undefined ||
+      clients.some(({ profile }) => ['updater', 'linearizer'].includes(profile));
     const attempts = new Map(
       this.#recorder.keys().map((each) => [`${each.bucket}/${each.key}`, each.attempts]),
     );

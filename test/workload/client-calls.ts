@@ -5,9 +5,10 @@ import { toHex } from '../../src/core/bytes.ts';
 import type { Env } from '../../src/env/env.ts';
 import type { GetResponse, UpdateRequest, UpdateResponse } from '../../src/gen/kindred/v1/kv.ts';
 import type { ItemStatus, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
-import type { ReadAttempt, WriteAttempt } from '../checkers/history.ts';
+import type { HistoryLevel, ReadAttempt, WriteAttempt } from '../checkers/history.ts';
 import type { ClientPlan } from '../simulation/plan/seed-plan.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { ClientRegion } from './client-region.ts';
 import type { CallResult, ClientTransport } from './client-transport.ts';
 import type { CallFailure, HeldContext, HistoryRecorder, ReplicaWriteResponse } from './history-recorder.ts';
 import {
@@ -42,11 +43,12 @@ const codeInternal = 13;
 export class ClientCalls {
   readonly name: string;
   readonly random: SeededRandom;
-  readonly transports: readonly ClientTransport[];
   readonly keys: readonly KnownKey[];
   readonly recorder: HistoryRecorder;
   readonly bufferedPercent: number | undefined;
   readonly syncOnePercent: number | undefined;
+  readonly #transports: readonly ClientTransport[];
+  readonly #region: ClientRegion | undefined;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
   readonly #operations: number;
   #begun = 0;
@@ -62,7 +64,8 @@ export class ClientCalls {
       operations,
       bufferedPercent,
       syncOnePercent,
-    }: Pick<ClientPlan, 'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent'>,
+      region,
+    }: Pick<ClientPlan, 'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent' | 'region'>,
     dependencies: ClientCallsDependencies,
   ) {
     this.name = name;
@@ -71,9 +74,20 @@ export class ClientCalls {
     this.bufferedPercent = bufferedPercent;
     this.syncOnePercent = syncOnePercent;
     this.random = dependencies.random;
-    this.transports = dependencies.transports;
+    this.#transports = dependencies.transports;
+    this.#region = region && new ClientRegion(region, this.random);
     this.recorder = dependencies.recorder;
     this.#env = dependencies.env;
+  }
+
+  /** The nodes that the next request may use. */
+  get transports(): readonly ClientTransport[] {
+    return this.#region?.nodesOf(this.#transports) ?? this.#transports;
+  }
+
+  /** Returns the level that this client uses in place of `level`, which differs only with regions. */
+  levelFor(level: HistoryLevel): HistoryLevel {
+    return this.#region?.levelFor(level) ?? level;
   }
 
   /** The number of attempts made so far. */
@@ -273,6 +287,7 @@ export class ClientCalls {
     return this.recorder.beginRead({
       client: this.name,
       node: through.node,
+      region: through.region,
       bucket,
       key,
       level: intended.level,
@@ -289,6 +304,7 @@ export class ClientCalls {
       write: intended.firstAttempt,
       client: this.name,
       node: through.node,
+      region: through.region,
       bucket: known.name.bucket,
       key: known.name.key,
       action: intended.action,

@@ -44,6 +44,8 @@ export interface CallOptions {
 /** A connection to one node. Methods never reject, and resolve shortly after their timeout at the latest. */
 export interface ClientTransport {
   readonly node: string;
+  /** The node's region, if the cluster has regions. */
+  readonly region?: string | undefined;
   get(request: GetRequest, options: CallOptions): Promise<CallResult<GetResponse>>;
   put(request: PutRequest, options: CallOptions): Promise<CallResult<PutResponse>>;
   delete(request: DeleteRequest, options: CallOptions): Promise<CallResult<DeleteResponse>>;

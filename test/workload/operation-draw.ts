@@ -130,7 +130,7 @@ export type ReadWish = Partial<Omit<IntendedRead, 'known' | 'levelForm'>>;
 
 export function drawRead(calls: ClientCalls, known: KnownKey, wish: ReadWish = {}): IntendedRead {
   const { random } = calls;
-  const level = wish.level ?? drawReadLevel(random);
+  const level = calls.levelFor(wish.level ?? drawReadLevel(random));
   return {
     known,
     level,
@@ -156,7 +156,7 @@ export interface WriteWish {
 export function drawWrite(calls: ClientCalls, known: KnownKey, wish: WriteWish): IntendedWrite {
   const { random } = calls;
   const action = wish.action ?? 'put';
-  const level = wish.level ?? drawWriteLevel(random);
+  const level = calls.levelFor(wish.level ?? drawWriteLevel(random));
   return {
     known,
     action,

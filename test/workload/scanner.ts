@@ -3,6 +3,7 @@
  * Rows are recorded as reads that started with the scan.
  */
 
+import { levelMessage } from '../../src/api/key-value/request-options.ts';
 import type { Env } from '../../src/env/env.ts';
 import {
   ScanRequest_Content as Content,
@@ -11,8 +12,9 @@ import {
   type ScanResponse,
   type ScanRow,
 } from '../../src/gen/kindred/v1/kv.ts';
-import { ConsistencyLevel, ReadOptions, ReadReport } from '../../src/gen/kindred/v1/types.ts';
+import { ReadOptions, ReadReport } from '../../src/gen/kindred/v1/types.ts';
 import type { ReadAttempt, Violation } from '../checkers/history.ts';
+import type { Request } from '../checkers/regional-quorums.ts';
 import { type FinishedScan, isScanned, RowsOnce } from '../checkers/scan-finds-all.ts';
 import type { KeyName } from '../simulation/plan/seed-plan.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -22,6 +24,7 @@ import { groupOfText, textOfKey } from './key-text.ts';
 
 export interface ScanningTransport {
   readonly node: string;
+  readonly region?: string | undefined;
   scan(
     request: ScanRequest,
     options: CallOptions,
@@ -44,8 +47,7 @@ export interface ScannerOptions {
   readonly keys: readonly KeyName[];
 }
 
-/** A scan reads two of each key's three replicas. */
-const report = ReadReport.create({ replicasAnswered: 2, replicasAgreed: 2 });
+const report = ReadReport.create();
 const interruptedCallEnd = { code: 14, message: 'no row', detail: undefined };
 
 export class Scanner {
@@ -76,12 +78,13 @@ export class Scanner {
   }
 
   async #scan(): Promise<void> {
-    const { random, recorder, transports, env } = this.#deps;
+    const { random, recorder, env } = this.#deps;
     const { name, bucket } = this.#options;
     const startedMs = env.clock.monotonicMs();
     const group = this.#groupOfScan();
     const reverse = group !== undefined && random.percent(70);
     const keys = this.#options.keys.filter((key) => isScanned({ bucket, group }, key));
+    const asked = this.#drawRequest();
     const isRead = random.percent(70);
     const reads = new Map(
       (isRead ? keys : []).map((key) => [
@@ -90,14 +93,14 @@ export class Scanner {
           ...key,
           client: name,
           node: '',
-          level: 'quorum',
+          ...asked,
           minContext: undefined,
           final: false,
         }),
       ]),
     );
     const rows = new RowsOnce({ group, reverse });
-    const consistency = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
+    const consistency = levelMessage(asked.level);
     const request = ScanRequest.create({
       range: { bucket, group: group === undefined ? undefined : Buffer.from(group) },
       reverse,
@@ -113,6 +116,9 @@ export class Scanner {
     while (!isDone && !this.#isStopped) {
       request.limit = random.percent(50) ? 0 : random.between(1, 4);
       const timeoutMs = random.pick([20, 200, 1_000, 5_000]);
+      const transports = this.#nodesFor(asked);
+      // The scan's region was removed.
+      if (transports.length === 0) break;
       await random.pick(transports).scan(request, { timeoutMs }, take);
       await this.#pause(50);
     }
@@ -127,7 +133,23 @@ export class Scanner {
         endedMs: env.clock.monotonicMs(),
         found: rows.found,
         group,
+        request: asked,
       });
+  }
+
+  #drawRequest(): Request {
+    const { random, transports } = this.#deps;
+    if (transports[0]?.region === undefined) return { level: 'quorum' };
+    const level = random.pick(['quorum', 'local-quorum', 'local-quorum', 'each-quorum'] as const);
+    return { level, region: random.pick(transports).region };
+  }
+
+  /** A scan at a local level stays in one region. */
+  #nodesFor({ level, region }: Request): readonly ScanningTransport[] {
+    const { transports } = this.#deps;
+    return level === 'local-quorum'
+      ? transports.filter((transport) => transport.region === region)
+      : transports;
   }
 
   /** Picks a group to scan, or `undefined` for the whole bucket. */

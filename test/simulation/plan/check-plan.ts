@@ -15,7 +15,8 @@ export function checkPlan(plan: SeedPlan): readonly string[] {
       plan.faults.map(({ id }) => String(id)),
       'fault',
     ),
-    ...memoryProblems(plan.faults),
+    ...memoryProblems(plan),
+    ...regionsProblems(plan),
     ...reconfigurationProblems(plan),
   ];
 }
@@ -84,7 +85,7 @@ function faultProblems(fault: FaultPlan, nodes: readonly string[]): readonly str
   return problems;
 }
 
-function memoryProblems(faults: readonly FaultPlan[]): readonly string[] {
+function memoryProblems({ faults, regions }: SeedPlan): readonly string[] {
   const victims = new Set<string>();
   const powerless = new Set<string>();
   for (const fault of faults) {
@@ -93,11 +94,19 @@ function memoryProblems(faults: readonly FaultPlan[]): readonly string[] {
   }
   const [victim] = victims;
   if (victim === undefined) return [];
-  if (victims.size > 1)
+  // With regions, a whole region may be lost.
+  if (new Set([...victims].map((node) => regions?.ofNodes[node] ?? node)).size > 1)
     return [`only one node may lose synced data, but these do: ${[...victims].sort().join(', ')}`];
-  const others = [...powerless].filter((node) => node !== victim).sort();
+  const others = [...powerless].filter((node) => !victims.has(node)).sort();
   if (others.length === 0) return [];
   return [`${victim} loses synced data, so no other node may lose power; found ${others.join(', ')}`];
+}
+
+function regionsProblems({ nodes, regions }: SeedPlan): readonly string[] {
+  if (regions === undefined) return [];
+  return nodes
+    .filter((node) => regions.ofNodes[node] === undefined)
+    .map((node) => `node ${node}: has no region`);
 }
 
 /** Returns true if the fault destroys synced data. */

@@ -22,7 +22,7 @@ export interface OnlyFaults {
   readonly powerOf?: readonly string[] | undefined;
 }
 
-type FaultName = Exclude<FaultKind['kind'], 'move'>;
+type FaultName = Exclude<FaultKind['kind'], 'move' | 'throttle'>;
 /** A fault that has no ID yet. */
 export type Timed = FaultKind & { readonly atMs: number };
 

@@ -36,6 +36,7 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   churn: 0,
   copies: 0,
   addresses: 0,
+  regions: 0,
 };
 /** The percentage of all seeds that have membership changes. */
 const reconfigurationPercent = 20;

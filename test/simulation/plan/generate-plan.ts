@@ -12,6 +12,7 @@ import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from 
 import { withAllClients, withLinearizers, withLockHolders, withUpdaters } from './feature-clients.ts';
 import { storyOf, withStory } from './linearizable-stories.ts';
 import { drawProfileFaults } from './profile-faults.ts';
+import { regionsPlanOf } from './region-stories.ts';
 import type {
   ClientPlan,
   ClientProfile,
@@ -134,6 +135,7 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 
 /** Returns the seed's deterministic plan. `about` overrides its profile. */
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
+  if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
@@ -262,6 +264,7 @@ function drawFaultsOf(
 ): readonly FaultPlan[] {
   switch (profile) {
     case 'addresses':
+    case 'regions':
     case 'mixed':
     case 'updates':
     case 'linearizable':

@@ -21,6 +21,8 @@ const percent = z.number().int().min(0).max(100);
 const name = z.string().min(1).max(64);
 const group = z.array(name).max(9);
 
+const bucketCopies = z.record(name, z.record(name, z.number().int().min(1).max(15)));
+
 const fault = z.object({ id: count, atMs: count, afterMapMs: count.optional() });
 const kind = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
   fault.extend({ kind: z.literal(kind), ...shape }).strict();
@@ -33,6 +35,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('restart', { node: name, downMs: count }),
   kind('partition', { from: group, to: group, direction: z.enum(['both', 'one-way']), forMs: count }),
   kind('move', { nodes: group, downMs: count, updatesAllFiles: z.boolean() }),
+  kind('throttle', { from: group, to: group, bytesPerSecond: count.min(1), forMs: count }),
   kind('cut', pair),
   kind('slow-link', { ...pair, extraMs: count, forMs: count }),
   kind('half-open', { ...pair, forMs: count }),
@@ -96,6 +99,7 @@ const planProfile = z.enum([
   'churn',
   'copies',
   'addresses',
+  'regions',
 ]);
 
 const act = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
@@ -145,6 +149,13 @@ const plan = z.strictObject({
         keys: z.array(z.strictObject({ bucket: name, key: name })).max(64),
         bufferedPercent: percent.optional(),
         syncOnePercent: percent.optional(),
+        region: z
+          .strictObject({
+            home: name,
+            movePercent: percent,
+            levels: z.enum(['local', 'each', 'global', 'mixed']),
+          })
+          .optional(),
       }),
     )
     .max(64),
@@ -170,6 +181,17 @@ const plan = z.strictObject({
     .strictObject({
       joining: group,
       operators: z.array(z.strictObject({ name, acts: z.array(acts).max(100) })).max(9),
+    })
+    .optional(),
+  regions: z
+    .strictObject({
+      story: name,
+      ofNodes: z.record(name, name),
+      copies: bucketCopies.optional(),
+      leaderRegion: name.optional(),
+      delayMs: count,
+      isLocallyCalm: z.boolean().optional(),
+      lagCheckMs: count.min(1),
     })
     .optional(),
 });

@@ -28,6 +28,7 @@ type Drawn = Exclude<
   | 'everything'
   | ReconfigurationProfile
   | 'addresses'
+  | 'regions'
 >;
 
 /** Returns the profile's faults in time order. */

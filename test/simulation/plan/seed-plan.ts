@@ -36,6 +36,35 @@ export interface SeedPlan {
   /** True if an operator restores backups of a linearizable bucket. */
   readonly restores?: boolean | undefined;
   readonly reconfiguration?: ReconfigurationPlan | undefined;
+  readonly regions?: RegionsPlan | undefined;
+}
+
+/** The number of replicas in each region. */
+export type CopiesPlan = Readonly<Record<string, number>>;
+
+export interface RegionsPlan {
+  /** The name of the scenario, for reports. */
+  readonly story: string;
+  /** The region of each node, including the nodes that join later. */
+  readonly ofNodes: Readonly<Record<string, string>>;
+  /** The copies of each bucket at the start. If absent, the cluster starts without regions, and an operator names the first one. */
+  readonly copies?: Readonly<Record<string, CopiesPlan>> | undefined;
+  /** The leader region of the linearizable bucket. */
+  readonly leaderRegion?: string | undefined;
+  /** The one-way delay between any two regions. */
+  readonly delayMs: number;
+  /** True if nothing fails or stalls within a region, so that local requests must succeed quickly. */
+  readonly isLocallyCalm?: boolean | undefined;
+  /** The interval at which each node's lag is checked. */
+  readonly lagCheckMs: number;
+}
+
+export interface ClientRegionPlan {
+  readonly home: string;
+  /** The percentage of requests before which the client moves to a random region. It keeps its contexts. */
+  readonly movePercent: number;
+  /** The kind of quorum that the client uses. `mixed` draws one for each request. */
+  readonly levels: 'local' | 'each' | 'global' | 'mixed';
 }
 
 /** The membership changes that operators make during the run. */
@@ -96,7 +125,8 @@ export type PlanProfile =
   | 'replace'
   | 'churn'
   | 'copies'
-  | 'addresses';
+  | 'addresses'
+  | 'regions';
 
 export interface RepairPlan {
   /** The minimum time to keep tombstones. Defaults to a day, as in production. */
@@ -160,6 +190,7 @@ export interface ClientPlan {
   readonly bufferedPercent?: number | undefined;
   /** The percentage of the remaining writes that use SYNC_ONE. The default is low. */
   readonly syncOnePercent?: number | undefined;
+  readonly region?: ClientRegionPlan | undefined;
 }
 
 export interface KeyName {
@@ -231,6 +262,14 @@ export type FaultKind =
       readonly from: readonly string[];
       readonly to: readonly string[];
       readonly direction: 'both' | 'one-way';
+      readonly forMs: number;
+    }
+  /** All traffic from the first group to the second shares a limited bandwidth. */
+  | {
+      readonly kind: 'throttle';
+      readonly from: readonly string[];
+      readonly to: readonly string[];
+      readonly bytesPerSecond: number;
       readonly forMs: number;
     }
   /** All streams between two nodes break. */

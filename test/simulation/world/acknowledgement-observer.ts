@@ -3,7 +3,8 @@
  *
  * `acknowledgement-claims`: at least `acked` replicas would keep the version through a process restart, and at least `synced`
  * through a power failure. At least `hinted` replicas have an fsynced hint, or have already received and fsynced it. A record
- * counts as holding a version if its clock covers the dot. Each replica set of the key must meet the level.
+ * counts as holding a version if its clock covers the dot. Each replica set of the key must meet the level, in the
+ * regions that the level names.
  *
  * `copies-at-heal`: when the faults end, before any read or repair, each acknowledged write is on as many replicas as
  * `copies-left.ts` requires. A corrupt record counts as a copy, because the corruption is detectable.
@@ -20,10 +21,11 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { attemptText } from '../../checkers/attempt-text.ts';
-import { copiesLeft, copiesOf, lossesOfReplicas, responsesOf } from '../../checkers/copies-left.ts';
-import type { MemoryLoss, Violation, WriteAttempt } from '../../checkers/history.ts';
+import { copiesOf, lossesOfReplicas } from '../../checkers/copies-left.ts';
+import type { KeyPlacement, MemoryLoss, Violation, WriteAttempt } from '../../checkers/history.ts';
 import { allWrites } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
+import { byRegion, copiesKept, levelGroups } from '../../checkers/regional-quorums.ts';
 import { openedRecord } from './disk-observer.ts';
 import { keyPrefix } from './simulated-disk.ts';
 
@@ -39,6 +41,7 @@ export interface KeyPlace {
   /** See `KeyHistory.formerReplicas`. Records that they transferred are on a current replica. */
   readonly formerReplicas?: readonly string[] | undefined;
   readonly replicasLeast?: number | undefined;
+  readonly placements?: readonly KeyPlacement[] | undefined;
   readonly engineKey: Uint8Array;
   readonly recordKey: Uint8Array;
 }
@@ -48,6 +51,8 @@ export interface AcknowledgementObserverDependencies {
   readonly placeOf: (bucket: string, key: string) => KeyPlace;
   /** See `MapObserver.groupsOf`. */
   readonly groupsOf: (recordKey: Uint8Array, mapNumber: number) => readonly (readonly string[])[] | undefined;
+  /** Absent if the cluster has no regions. */
+  readonly regionOf?: (node: string) => string;
   /** Appended to during the run. */
   readonly memoryLosses: readonly MemoryLoss[];
   /** Returns true if a tombstone that covered the write may have been collected by `nowMs`. */
@@ -134,12 +139,11 @@ export class AcknowledgementObserver {
       const claim = `${needed} of ${group.join(', ')} ${did}`;
       this.#violate('acknowledgement-claims', write, claim, what, holding, excused);
     };
-    for (const group of groups)
-      expect(
-        group,
-        Math.min(responsesOf(level, group.length), group.length) - hinted,
-        durability === 'sync-quorum' ? 'durableNow' : 'entryNow',
-      );
+    const { regionOf = () => '' } = this.#deps;
+    for (const { nodes, responses } of groups.flatMap((group) =>
+      levelGroups(write, byRegion(group, regionOf)),
+    ))
+      expect(nodes, responses - hinted, durability === 'sync-quorum' ? 'durableNow' : 'entryNow');
     if (durability === 'sync-one' && groups.length > 0)
       expect([...new Set(groups.flat())], 1 - hinted, 'durableNow');
   }
@@ -152,7 +156,7 @@ export class AcknowledgementObserver {
       const place = this.#deps.placeOf(write.bucket, write.key);
       const { acked, synced } = copiesOf(place, write);
       const losses = this.#lossesOf(write, place);
-      const left = copiesLeft(losses, place.homes.length, { acked, synced }, write.invokedMs, nowMs);
+      const left = copiesKept(place, losses, { attempt: write, copies: { acked, synced } }, nowMs);
       const holding = ownersOf(place).filter(
         (node) => this.#replica(node, place, write, 'entryNow') !== 'lacks',
       );
@@ -174,14 +178,7 @@ export class AcknowledgementObserver {
       const owners = newOwnersOf(place.recordKey);
       if (owners.length === 0 || this.#deps.mayBeCollected(write, nowMs)) continue;
       const copies = copiesOf(place, write);
-      const left = copiesLeft(
-        this.#lossesOf(write, place),
-        place.homes.length,
-        copies,
-        write.invokedMs,
-        nowMs,
-      );
-      if (left === 0) continue;
+      if (copiesKept(place, this.#lossesOf(write, place), { attempt: write, copies }, nowMs) === 0) continue;
       const lacking = owners.filter(
         (node) =>
           this.#replica(node, place, write, 'entryNow') === 'lacks' && !this.#lostItsDisk(node, togetherMs),

@@ -68,6 +68,7 @@ import { eventKind, type World } from './world.ts';
 /** The network path between a client and a node. */
 export interface ClientPath {
   readonly node: string;
+  readonly region?: string | undefined;
   /** The current process's port, or `undefined` if nothing is listening. */
   readonly port: () => SimulatedClientPort | undefined;
   /** Returns the delay in microseconds, or `blocked`. */
@@ -96,6 +97,7 @@ const libraryRetryPercent = 25;
 
 export class ClientConnection implements ClientTransport {
   readonly node: string;
+  readonly region: string | undefined;
   readonly #world: World;
   readonly #path: ClientPath;
   readonly #client: string;
@@ -104,6 +106,7 @@ export class ClientConnection implements ClientTransport {
 
   constructor(world: World, path: ClientPath, client: { readonly name: string; readonly owner: EventOwner }) {
     this.node = path.node;
+    this.region = path.region;
     this.#world = world;
     this.#path = path;
     this.#client = client.name;

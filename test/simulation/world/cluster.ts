@@ -11,7 +11,7 @@ import { recordKeyOfText, textOfKey } from '../../workload/key-text.ts';
 import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { epochMicros, SimulatedClock } from '../kernel/simulated-clock.ts';
-import { isLinearizable, type KeyName, type SeedPlan } from '../plan/seed-plan.ts';
+import { isLinearizable, type KeyName, type RegionsPlan, type SeedPlan } from '../plan/seed-plan.ts';
 import {
   AcknowledgementObserver,
   type AcknowledgementObserverDependencies,
@@ -25,10 +25,11 @@ import { ExchangeObserver } from './exchange-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';
 import { MapObserver } from './map-observer.ts';
+import type { Ports } from './node-config.ts';
 import { type ProgramOf, thisRelease } from './node-program.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
-import { type Ports, SimulatedProcess } from './simulated-process.ts';
+import { SimulatedProcess } from './simulated-process.ts';
 import type { World } from './world.ts';
 
 const hash64 = await loadHash64();
@@ -82,6 +83,7 @@ export class Cluster {
   readonly #network: SimulatedNetwork;
   readonly #processes = new Map<string, SimulatedProcess>();
   readonly #partitions: number;
+  readonly #regions: RegionsPlan | undefined;
   readonly #connections: ConnectionsOfOne[] = [];
 
   constructor(
@@ -92,7 +94,8 @@ export class Cluster {
   ) {
     this.#world = world;
     this.#graceMs = plan.repair?.graceMs;
-    this.#network = new SimulatedNetwork(world, plan.network);
+    this.#network = new SimulatedNetwork(world, plan.network, plan.regions);
+    this.#regions = plan.regions;
     this.observer = new DiskObserver(world.scheduler, onBug);
     this.#partitions = plan.partitions;
     const members = plan.nodes.filter((node) => plan.reconfiguration?.joining.includes(node) !== true);
@@ -134,6 +137,7 @@ export class Cluster {
             rebuildMs: readsAll ? rebuildMs : undefined,
             rarePaths: plan.rarePaths,
             hasLinearizable: plan.clients.some(isLinearizable),
+            regions: plan.regions,
             programOf,
           },
         ),
@@ -144,6 +148,7 @@ export class Cluster {
       disks,
       members,
       partitions: plan.partitions,
+      regions: plan.regions,
       nowMs: () => this.#nowMs,
       onNewer: ({ number, change }) => {
         this.faults.mapChanged();
@@ -154,7 +159,7 @@ export class Cluster {
         for (const connections of this.#connections) this.#leadToMembers(connections);
       },
     });
-    const known: Omit<AcknowledgementObserverDependencies, 'disks' | 'groupsOf'> = {
+    const known: Omit<AcknowledgementObserverDependencies, 'disks' | 'groupsOf' | 'regionOf'> = {
       placeOf: (bucket, key) => this.#placeOf(bucket, key),
       memoryLosses: this.faults.memoryLosses,
       mayBeCollected: (write, nowMs) => {
@@ -167,6 +172,7 @@ export class Cluster {
     this.acknowledgements = new AcknowledgementObserver({
       ...known,
       disks,
+      regionOf: (node) => plan.regions?.ofNodes[node] ?? '',
       groupsOf: (recordKey, mapNumber) => this.maps.groupsOf(recordKey, mapNumber),
     });
     if (rots) this.damage = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
@@ -365,6 +371,7 @@ export class Cluster {
         this.#world,
         {
           node: id,
+          region: this.#regions?.ofNodes[id],
           port: () => process.port,
           delayTo: (bytes) =>
             this.faults.clientsReach(id, 'requests') ? network.delayMicros(client, id, bytes) : 'blocked',
@@ -380,13 +387,20 @@ export class Cluster {
 
   /** Returns the part of a key's history that clients can't see. */
   observed(bucket: string, key: string): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
-    const { homes: replicas, formerReplicas, replicasLeast, engineKey } = this.#placeOf(bucket, key);
+    const {
+      homes: replicas,
+      formerReplicas,
+      replicasLeast,
+      placements,
+      engineKey,
+    } = this.#placeOf(bucket, key);
     const mortal = this.#mortalRecords(bucket, key);
     return {
       conflictPolicy: conflictPolicyOf(bucket),
       homes: replicas,
       formerReplicas,
       replicasLeast,
+      placements,
       witnessed: this.observer.witnessed(bucket, key),
       replicas: replicas.map((id) => {
         const state = replicaState(id, engineKey, this.#storedAt(id, engineKey));
@@ -440,7 +454,8 @@ export class Cluster {
     const partition = partitionOf(tokenOf(hash64, recordKey), this.#partitions);
     const { homes: replicas, former: formerReplicas, replicasLeast } = this.maps.ownersOf(recordKey);
     const engineKey = Buffer.concat([Uint8Array.of(1, partition >> 8, partition & 0xff), recordKey]);
-    return { homes: replicas, formerReplicas, replicasLeast, engineKey, recordKey };
+    const placements = this.maps.placementsOf(recordKey);
+    return { homes: replicas, formerReplicas, replicasLeast, placements, engineKey, recordKey };
   }
 
   #storedAt(node: string, engineKey: Uint8Array): Uint8Array | undefined {

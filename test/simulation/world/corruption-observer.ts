@@ -12,8 +12,13 @@ import { attemptText } from '../../checkers/attempt-text.ts';
 import { lossesOfReplicas, quorumOf } from '../../checkers/copies-left.ts';
 import type { MemoryLoss, Violation } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
+import { isOnMajority } from '../../checkers/regional-quorums.ts';
 import { textOfKey } from '../../workload/key-text.ts';
-import { type AcknowledgementObserverDependencies, knows } from './acknowledgement-observer.ts';
+import {
+  type AcknowledgementObserverDependencies,
+  type KeyPlace,
+  knows,
+} from './acknowledgement-observer.ts';
 import { openedRecord } from './disk-observer.ts';
 import { keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
@@ -75,7 +80,7 @@ export class CorruptionObserver {
     for (const write of writes) {
       if (write.bucket !== bucket || write.key !== key) continue;
       const { dot, acked } = write.outcome;
-      if (dot === undefined || acked < quorumOf(place.homes.length) || acked < 2) continue;
+      if (dot === undefined || acked < 2 || !isRestored(place, write, node, nowMs)) continue;
       if (!knows(had, dot) || knows(has, dot) || mayBeCollected(write, nowMs)) continue;
       if (losses.some((loss) => isMore(loss, node) && loss.atMs >= write.invokedMs)) continue;
       const message = `${attemptText(write)} was acknowledged as ${dot}, and ${node} had it. The replacement for its corrupt record lacks it`;
@@ -89,6 +94,18 @@ export class CorruptionObserver {
       });
     }
   }
+}
+
+/** Returns true if the write is on a majority of all replicas, or of the several replicas in the node's region. */
+function isRestored(place: KeyPlace, write: DoneWrite, node: string, nowMs: number): boolean {
+  if (place.placements === undefined) return write.outcome.acked >= quorumOf(place.homes.length);
+  const stored = { attempt: write, copies: write.outcome };
+  return (
+    isOnMajority(place, [], stored, nowMs, (replicas) => Object.values(replicas).flat()) ||
+    isOnMajority(place, [], stored, nowMs, (replicas) =>
+      Object.values(replicas).find((nodes) => nodes.length > 1 && nodes.includes(node)),
+    )
+  );
 }
 
 function isMore({ node, lost }: MemoryLoss, corrupt: string): boolean {

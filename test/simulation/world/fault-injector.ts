@@ -4,6 +4,7 @@ import { mapKeyOf } from '../../../src/core/bytes.ts';
 import type { MemoryLoss } from '../../checkers/history.ts';
 import { EventOwner } from '../kernel/scheduler.ts';
 import type { FaultPlan, SeedPlan } from '../plan/seed-plan.ts';
+import { Bottleneck } from './bottleneck.ts';
 import { type DiskCopy, keyPrefix } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import type { SimulatedProcess } from './simulated-process.ts';
@@ -130,6 +131,9 @@ export class FaultInjector {
       case 'partition':
         this.#block(fault, fault.from, fault.to, fault.direction === 'both', fault.forMs);
         break;
+      case 'throttle':
+        this.#throttle(fault);
+        break;
       case 'cut':
         this.#network.cut(fault.from, fault.to);
         break;
@@ -232,6 +236,20 @@ export class FaultInjector {
     if (!updatesAllFiles) return;
     for (const process of this.#processes.values())
       for (const { id, ports } of this.#processes.values()) process.configureAddress(id, ports);
+  }
+
+  #throttle({
+    id,
+    from,
+    to,
+    bytesPerSecond,
+    forMs,
+  }: Extract<FaultPlan, { readonly kind: 'throttle' }>): void {
+    const set = (bottleneck: Bottleneck | undefined): void => {
+      for (const a of from) for (const b of to) this.#network.throttle(a, b, bottleneck);
+    };
+    set(new Bottleneck(this.#world.scheduler, bytesPerSecond));
+    this.#lasts(id, forMs, () => set(undefined));
   }
 
   #crash(fault: CrashFault): void {

@@ -5,6 +5,7 @@
  * `map-never-falls`: a node never stores or uses an older map than before, even after a crash, unless it lost its disk.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
 import {
   type Arrangement,
@@ -17,11 +18,14 @@ import {
 import { nodeId } from '../../../src/core/identity.ts';
 import { Placement } from '../../../src/core/layout/placement.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
+import { replicationOf, replicationText } from '../../../src/core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { put } from '../../../src/storage/stores/identity-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
-import type { Violation } from '../../checkers/history.ts';
+import type { KeyPlacement, Violation } from '../../checkers/history.ts';
+import { byRegion } from '../../checkers/regional-quorums.ts';
+import type { RegionsPlan } from '../plan/seed-plan.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 
 const hash64 = await loadHash64();
@@ -34,6 +38,7 @@ export interface MapObserverDependencies {
   /** The members of map 1. */
   readonly members: readonly string[];
   readonly partitions: number;
+  readonly regions?: RegionsPlan | undefined;
   readonly nowMs: () => number;
   /** Called for each new latest map. */
   readonly onNewer: (map: Pick<ClusterMap, 'number' | 'change' | 'present'>) => void;
@@ -58,6 +63,8 @@ export class MapObserver {
   /** Every distinct placement so far. */
   readonly #arrangements = new Map<string, Owned>();
   readonly #placements = new Map<Owned, Map<string, Placement>>();
+  /** The periods in which requests had to meet their level in each placement. */
+  readonly #periods: { readonly owned: Owned; readonly fromMs: number; untilMs: number }[] = [];
   #present: Owned;
   /** The placement in the previous map. */
   #before: Owned;
@@ -67,11 +74,16 @@ export class MapObserver {
 
   constructor(dependencies: MapObserverDependencies) {
     this.#deps = dependencies;
-    const { members, disks } = dependencies;
+    const { members, disks, regions } = dependencies;
+    const ofNodes = regions?.copies === undefined ? {} : regions.ofNodes;
     this.#present = this.#know({
-      members: members.map((id) => ({ id: nodeId(id), zone: id, weight: 1 })),
-      buckets: [],
+      members: members.map((id) => ({ id: nodeId(id), zone: id, weight: 1, region: ofNodes[id] })),
+      buckets: Object.entries(regions?.copies ?? {}).map(([name, copies]) => ({
+        name,
+        ...replicationOf(copies),
+      })),
     });
+    this.#use([this.#present], 0);
     this.#before = this.#present;
     for (const [node, disk] of disks) {
       disk.onStored((key, value, _before, isSynced = false) => {
@@ -115,6 +127,24 @@ export class MapObserver {
     const former = [...all].filter((node) => !replicas.includes(node));
     const isSame = sets.every(({ length }) => length === least);
     return { homes: replicas, former, ...(!isSame && { replicasLeast: least }) };
+  }
+
+  /** See `KeyHistory.placements`. */
+  placementsOf(recordKey: Uint8Array): readonly KeyPlacement[] | undefined {
+    const { regions } = this.#deps;
+    if (regions === undefined) return undefined;
+    const placements: KeyPlacement[] = [];
+    for (const { owned, fromMs, untilMs } of this.#periods) {
+      const replicas = byRegion(
+        this.#replicasIn(owned, recordKey).toSorted(),
+        (node) => regions.ofNodes[node] ?? '',
+      );
+      const last = placements.at(-1);
+      if (last === undefined || !isDeepStrictEqual(last.replicas, replicas))
+        placements.push({ replicas, fromMs, untilMs });
+      else placements[placements.length - 1] = { ...last, untilMs: Math.max(last.untilMs, untilMs) };
+    }
+    return placements;
   }
 
   /** Returns the replica sets that must each meet a request's level, or `undefined` if the request used an outdated map. */
@@ -166,7 +196,17 @@ export class MapObserver {
     this.#present = this.#know(map.present);
     const other = map.change && this.#know(map.change.other);
     this.#next = map.change?.step === 'both' ? other : undefined;
+    this.#use(this.#next === undefined ? [this.#present] : [this.#present, this.#next], this.#deps.nowMs());
     this.#deps.onNewer(map);
+  }
+
+  /** Starts a period for each placement that is newly in use, and ends those of all others. */
+  #use(used: readonly Owned[], nowMs: number): void {
+    const open = this.#periods.filter(({ untilMs }) => untilMs === Number.POSITIVE_INFINITY);
+    for (const period of open) if (!used.includes(period.owned)) period.untilMs = nowMs;
+    for (const owned of used)
+      if (!open.some((period) => period.owned === owned))
+        this.#periods.push({ owned, fromMs: nowMs, untilMs: Number.POSITIVE_INFINITY });
   }
 
   #has(node: string, number: number, does: string): void {
@@ -178,8 +218,14 @@ export class MapObserver {
 
   #know({ members, buckets }: Owned): Owned {
     const owned: Owned = {
-      members: members.map(({ id, zone, weight, ringName = id }) => ({ id, zone, weight, ringName })),
-      buckets: buckets.map(({ name, replication }) => ({ name, replication })),
+      members: members.map(({ id, zone, weight, ringName = id, region }) => ({
+        id,
+        zone,
+        weight,
+        ringName,
+        region,
+      })),
+      buckets: buckets.map(({ name, replication, copies }) => ({ name, replication, copies })),
     };
     const text = JSON.stringify(owned);
     const known = this.#arrangements.get(text) ?? owned;
@@ -205,18 +251,19 @@ export class MapObserver {
 /** The inputs that determine a placement. */
 interface Owned {
   readonly members: ConstructorParameters<typeof Placement>[0]['members'];
-  readonly buckets: readonly Pick<Arrangement['buckets'][number], 'name' | 'replication'>[];
+  readonly buckets: readonly Pick<Arrangement['buckets'][number], 'name' | 'replication' | 'copies'>[];
 }
 
 /** A cache shared by all runs, because placement is deterministic. */
 const placements = new Map<string, Placement>();
 
 function placementOf({ members, buckets }: Owned, bucket: string, partitions: number): Placement {
-  const replication = buckets.find(({ name }) => name === bucket)?.replication ?? firstReplication;
-  const name = `${partitions} ${replication} ${JSON.stringify(members)}`;
+  const wanted = buckets.find(({ name }) => name === bucket) ?? { replication: firstReplication };
+  const { replication } = wanted;
+  const name = `${partitions} ${replicationText(wanted)} ${JSON.stringify(members)}`;
   let placement = placements.get(name);
   if (placement === undefined) {
-    placement = new Placement({ version: 1, members, replication, partitions }, replication, hash64);
+    placement = new Placement({ version: 1, members, replication, partitions }, wanted, hash64);
     placements.set(name, placement);
   }
   return placement;

@@ -2,6 +2,7 @@
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { NetworkWeather } from '../plan/seed-plan.ts';
+import type { Bottleneck } from './bottleneck.ts';
 
 /** 1 Gbit/s. */
 const bytesPerMicro = 125;
@@ -12,6 +13,9 @@ export class SimulatedLink {
   readonly random: SeededRandom;
   blocked = false;
   extraMicros = 0;
+  /** The constant delay between two regions. */
+  distanceMicros = 0;
+  bottleneck: Bottleneck | undefined;
   /** If true, there are no random losses or delays. */
   calm = false;
   /** The cause of the last message's extra delay, for the trace. */
@@ -32,7 +36,7 @@ export class SimulatedLink {
 
   /** The maximum latency of a small message on a healthy link. */
   get usualMicros(): number {
-    return this.#weather.latencyMax;
+    return this.#weather.latencyMax + this.distanceMicros;
   }
 
   /** Returns a random delay for `bytes`, including any TCP retransmission. */
@@ -41,7 +45,8 @@ export class SimulatedLink {
       this.#weather;
     let micros =
       this.random.between(latencyMin, latencyMax) + this.extraMicros + Math.floor(bytes / bytesPerMicro);
-    this.late = this.extraMicros > 0 ? 'slow link' : undefined;
+    micros += this.distanceMicros + (this.bottleneck?.delayMicros(bytes) ?? 0);
+    this.late = this.extraMicros > 0 || this.bottleneck !== undefined ? 'slow link' : undefined;
     if (this.calm) return micros;
     const chance = this.random.below(100);
     if (chance < lossPercent) {

@@ -13,7 +13,8 @@ import {
   type PeerChannel,
 } from '../../../src/env/network.ts';
 import { EventOwner } from '../kernel/scheduler.ts';
-import type { NetworkWeather } from '../plan/seed-plan.ts';
+import type { NetworkWeather, RegionsPlan } from '../plan/seed-plan.ts';
+import type { Bottleneck } from './bottleneck.ts';
 import { type ConnectionContext, SimulatedConnection } from './simulated-connection.ts';
 import { SimulatedLink, travelText } from './simulated-link.ts';
 import { eventKind, type World } from './world.ts';
@@ -37,6 +38,7 @@ interface ListeningSocket {
 export class SimulatedNetwork {
   readonly #world: World;
   readonly #weather: NetworkWeather;
+  readonly #regions: RegionsPlan | undefined;
   #calm = false;
   readonly #wire = new EventOwner('wire', wireNumber);
   readonly #links = new Map<string, SimulatedLink>();
@@ -49,7 +51,8 @@ export class SimulatedNetwork {
   #messages = 0;
   #nextPort = 40_000;
 
-  constructor(world: World, weather: NetworkWeather) {
+  constructor(world: World, weather: NetworkWeather, regions?: RegionsPlan) {
+    this.#regions = regions;
     this.#world = world;
     this.#weather = weather;
     this.#context = {
@@ -124,6 +127,11 @@ export class SimulatedNetwork {
   /** Adds a delay in one direction. Zero removes it. */
   slow(from: string, to: string, extraMicros: number): void {
     this.#link(from, to).extraMicros = extraMicros;
+  }
+
+  /** Limits the bandwidth in one direction. `undefined` removes the limit. */
+  throttle(from: string, to: string, bottleneck: Bottleneck | undefined): void {
+    this.#link(from, to).bottleneck = bottleneck;
   }
 
   /**
@@ -256,6 +264,10 @@ export class SimulatedNetwork {
     if (link === undefined) {
       link = new SimulatedLink(from, to, this.#weather, this.#world.randomFor(`link ${name}`));
       link.calm = this.#calm;
+      // A client has no region, because it is always near the node that it calls.
+      const { ofNodes = {}, delayMs = 0 } = this.#regions ?? {};
+      if (from in ofNodes && to in ofNodes && ofNodes[from] !== ofNodes[to])
+        link.distanceMicros = delayMs * 1000;
       this.#links.set(name, link);
     }
     return link;

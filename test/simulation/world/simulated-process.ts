@@ -9,20 +9,17 @@ import { type JoinClusterOptions, joinCluster } from '../../../src/node/join-clu
 import type { Node } from '../../../src/node/node.ts';
 import type { NodeOverrides } from '../../../src/node/node-overrides.ts';
 import type { Logger } from '../../../src/observe/log.ts';
-import { linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
 import { EventOwner } from '../kernel/scheduler.ts';
 import type { SimulatedClock } from '../kernel/simulated-clock.ts';
 import { SimulatedEnv } from '../kernel/simulated-env.ts';
-import type { RepairPlan } from '../plan/seed-plan.ts';
+import type { RegionsPlan, RepairPlan } from '../plan/seed-plan.ts';
 import type { SimulatedClientPort } from './client-port.ts';
 import type { ExchangeObserver } from './exchange-observer.ts';
+import { configText, defaultPorts, joinText, ownText, type Ports } from './node-config.ts';
 import { type NodeProgram, type ProgramOf, thisRelease } from './node-program.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { eventKind, type World } from './world.ts';
-
-/** The cluster ID, to which context tokens are bound. */
-export const clusterId = 'simulated';
 
 export interface ProcessOptions {
   readonly id: string;
@@ -36,6 +33,7 @@ export interface ProcessOptions {
   readonly rebuildMs: number | undefined;
   /** True if the cluster has a linearizable bucket. */
   readonly hasLinearizable: boolean;
+  readonly regions?: RegionsPlan | undefined;
   readonly rarePaths: Readonly<Record<string, number>>;
   readonly programOf: ProgramOf;
 }
@@ -63,16 +61,6 @@ interface Life {
   port: SimulatedClientPort | undefined;
   isWaiting: boolean;
 }
-
-export interface Ports {
-  readonly clientPort: number;
-  readonly peerPort: number;
-}
-
-/** The configured ports of nodes that don't use the defaults. */
-type ConfiguredPorts = ReadonlyMap<string, Ports>;
-
-const defaultPorts: Ports = { clientPort: 7400, peerPort: 7500 };
 
 /** Gauges that accumulate from the start of the process. */
 const countingGauges = [
@@ -435,58 +423,4 @@ export class SimulatedProcess {
     const { trace, scheduler } = this.#deps.world;
     trace?.add({ atMicros: scheduler.nowMicros, kind: 'process', at: this.id, text: `${this.id} ${text}` });
   }
-}
-
-/** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
-function ownText(id: string): string {
-  const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
-  return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id} }\n`;
-}
-
-/** Returns the configuration of a joining node, whose seeds are the initial members. */
-function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts): string {
-  // An operator who has moved all nodes lists all of them, because the first members may have left.
-  const seeds = [...new Set([...members, ...ports.keys()])]
-    .filter((seed) => seed !== id || members.includes(id))
-    .map((seed) => `{ host: ${seed}, peer_port: ${(ports.get(seed) ?? defaultPorts).peerPort} }`);
-  return `listen: { host: ${id} }\njoin: [${seeds.join(', ')}]\n`;
-}
-
-/** `known` lists the tuning settings that the release accepts. Others are omitted. */
-function configText(
-  { id: self, members, partitions, repair, rebuildMs, hasLinearizable }: ProcessOptions,
-  known: ReadonlySet<string>,
-  ports: ConfiguredPorts,
-): string {
-  // A joining node needs its own entry to use nondefault ports.
-  const listed = ports.has(self) && !members.includes(self) ? [...members, self] : members;
-  const lines = listed.map((id) => {
-    const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
-    return `  - { id: ${id}, host: ${id}, client_port: ${clientPort}, peer_port: ${peerPort} }`;
-  });
-  const { graceMs, comparisonMs: exchangeMs } = repair;
-  const settings: [path: string, value: number][] = [
-    ['anti_entropy.interval_ms', exchangeMs],
-    // Large enough for a replication factor of 5.
-    ['peers.frame_bytes_max', 64 * 1024 * 1024],
-  ];
-  if (rebuildMs !== undefined) settings.push(['anti_entropy.rebuild_interval_ms', rebuildMs]);
-  if (graceMs !== undefined) {
-    settings.push(['tombstones.grace_ms', graceMs], ['hints.age_ms_max', Math.floor(graceMs / 4)]);
-  }
-  const sections = new Map<string, string[]>();
-  for (const [path, value] of settings) {
-    if (!known.has(path)) continue;
-    const [section = '', field] = path.split('.');
-    const fields = sections.get(section) ?? [];
-    sections.set(section, [...fields, `${field}: ${value}`]);
-  }
-  const own = [...sections].map(([section, fields]) => `${section}: { ${fields.join(', ')} }\n`);
-  return `cluster: { id: ${clusterId}, replication: 3, partitions: ${partitions} }
-members:
-${lines.join('\n')}
-buckets: ${JSON.stringify(hasLinearizable ? [...workloadBuckets, linearizableBucket] : workloadBuckets)}
-timeouts: { request_ms: 2000, request_ms_max: ${graceMs === undefined ? 5000 : 2000}, drain_ms: 2000 }
-${own.join('')}log: { level: silent }
-`;
 }

@@ -42,7 +42,7 @@ async function writeBatch(calls: ClientCalls, keys: readonly KnownKey[]): Promis
   const { random } = calls;
   const batchId = random.percent(50) ? drawRequestId(calls) : undefined;
   const timeoutMs = drawTimeoutMs(random);
-  const level = drawWriteLevel(random);
+  const level = calls.levelFor(drawWriteLevel(random));
   const shared = {
     level,
     levelForm: 'named',

@@ -4,6 +4,7 @@
  * results.
  */
 
+import { levelMessage } from '../../../src/api/key-value/request-options.ts';
 import type { Change, UpdateRequest } from '../../../src/gen/kindred/v1/kv.ts';
 import { WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import type { ClientCalls } from '../client-calls.ts';
@@ -46,17 +47,21 @@ async function update(
   context: Uint8Array | undefined,
 ): Promise<Uint8Array | undefined> {
   const { random, recorder } = calls;
+  const level = calls.levelFor('quorum');
+  const strength =
+    level === 'quorum' ? undefined : ({ $case: 'consistency', value: levelMessage(level) } as const);
   const request: UpdateRequest = {
     key: keyOf(known),
     changes: member === undefined ? [removal] : addition(member),
     context: context ?? new Uint8Array(0),
     ttl: undefined,
-    options: { strength: undefined, handoff: 0, durability: 0, requestId: drawRequestId(calls) },
+    options: { strength, handoff: 0, durability: 0, requestId: drawRequestId(calls) },
   };
   const log = recorder.beginUpdate(known.name, member, context !== undefined);
   let through = first;
   for (let attempt = 1; attempt <= attemptsMax && calls.remaining > 0; attempt++) {
     log.attempts = attempt;
+    if (through.region !== undefined) log.request = { level, region: through.region };
     const result = await calls.update(request, through, drawTimeoutMs(random));
     if (result.kind === 'answered') {
       recorder.endUpdate(log, 'done');

@@ -1,0 +1,82 @@
+/** The configuration file of a simulated node. */
+
+import { linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
+import type { ProcessOptions } from './simulated-process.ts';
+
+/** The cluster ID, to which context tokens are bound. */
+export const clusterId = 'simulated';
+
+export interface Ports {
+  readonly clientPort: number;
+  readonly peerPort: number;
+}
+
+/** The configured ports of nodes that don't use the defaults. */
+type ConfiguredPorts = ReadonlyMap<string, Ports>;
+
+export const defaultPorts: Ports = { clientPort: 7400, peerPort: 7500 };
+
+/** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
+export function ownText(id: string): string {
+  const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
+  return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id} }\n`;
+}
+
+/** Returns the configuration of a joining node, whose seeds are the initial members. */
+export function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts): string {
+  // An operator who has moved all nodes lists all of them, because the first members may have left.
+  const seeds = [...new Set([...members, ...ports.keys()])]
+    .filter((seed) => seed !== id || members.includes(id))
+    .map((seed) => `{ host: ${seed}, peer_port: ${(ports.get(seed) ?? defaultPorts).peerPort} }`);
+  return `listen: { host: ${id} }\njoin: [${seeds.join(', ')}]\n`;
+}
+
+/** `known` lists the tuning settings that the release accepts. Others are omitted. */
+export function configText(
+  options: ProcessOptions,
+  known: ReadonlySet<string>,
+  ports: ConfiguredPorts,
+): string {
+  const { id: self, members, partitions, repair, rebuildMs, regions } = options;
+  // A joining node needs its own entry to use nondefault ports.
+  const listed = ports.has(self) && !members.includes(self) ? [...members, self] : members;
+  const lines = listed.map((id) => {
+    const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
+    const region = regions?.copies === undefined ? '' : ` region: ${regions.ofNodes[id]},`;
+    return `  - { id: ${id}, host: ${id},${region} client_port: ${clientPort}, peer_port: ${peerPort} }`;
+  });
+  const { graceMs, comparisonMs: exchangeMs } = repair;
+  const settings: [path: string, value: number][] = [
+    ['anti_entropy.interval_ms', exchangeMs],
+    // Large enough for a replication factor of 5, or of 9 with regions.
+    ['peers.frame_bytes_max', (regions === undefined ? 64 : 128) * 1024 * 1024],
+  ];
+  if (rebuildMs !== undefined) settings.push(['anti_entropy.rebuild_interval_ms', rebuildMs]);
+  if (graceMs !== undefined) {
+    settings.push(['tombstones.grace_ms', graceMs], ['hints.age_ms_max', Math.floor(graceMs / 4)]);
+  }
+  const sections = new Map<string, string[]>();
+  for (const [path, value] of settings) {
+    if (!known.has(path)) continue;
+    const [section = '', field] = path.split('.');
+    const fields = sections.get(section) ?? [];
+    sections.set(section, [...fields, `${field}: ${value}`]);
+  }
+  const own = [...sections].map(([section, fields]) => `${section}: { ${fields.join(', ')} }\n`);
+  return `cluster: { id: ${clusterId}, ${regions?.copies === undefined ? 'replication: 3, ' : ''}partitions: ${partitions} }
+members:
+${lines.join('\n')}
+buckets: ${JSON.stringify(bucketsOf(options))}
+timeouts: { request_ms: 2000, request_ms_max: ${graceMs === undefined ? 5000 : 2000}, drain_ms: 2000 }
+${own.join('')}log: { level: silent }
+`;
+}
+
+function bucketsOf({ hasLinearizable, regions }: ProcessOptions): readonly object[] {
+  const buckets = hasLinearizable ? [...workloadBuckets, linearizableBucket] : workloadBuckets;
+  return buckets.map((bucket) => ({
+    ...bucket,
+    copies: regions?.copies?.[bucket.name],
+    leader_region: bucket === linearizableBucket ? regions?.leaderRegion : undefined,
+  }));
+}
