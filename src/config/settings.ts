@@ -665,6 +665,12 @@ export const settings = z.strictObject({
      * reads all of the node's data.
      */
     rebuild_interval_ms: integer(1000, 400 * dayMs).default(7 * dayMs),
+    /**
+     * Whether a node that starts with an empty store rejects reads of multi-region buckets until it has synced with the other
+     * replicas. In a new cluster, this requires every replica to have started. Disable it only to serve reads before then, and enable
+     * it again afterward. Otherwise, a region that loses its disks reports existing keys as absent.
+     */
+    sync_empty_store: z.boolean().default(true),
   }),
 
   /** This setting controls the garbage collection of deleted and expired values. */

@@ -176,6 +176,8 @@ function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
       return 'record-damaged';
     case ReplicaError_Kind.KIND_OUTDATED:
       return 'outdated';
+    case ReplicaError_Kind.KIND_SYNCING:
+      return 'syncing';
     case ReplicaError_Kind.KIND_WRONG_LAYOUT:
       return 'wrong-layout';
     case ReplicaError_Kind.KIND_INVALID:

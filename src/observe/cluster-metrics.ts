@@ -111,6 +111,12 @@ export class ClusterMetrics extends MetricSet {
     'Time since anti-entropy last confirmed that all partitions shared with a peer were in sync.',
     'peer',
   );
+  readonly regionLagSeconds = this.gauge(
+    'kindred_region_lag_seconds',
+    'Upper bound on the replication lag. This node holds everything that a majority of the replicas in the region `from` held this ' +
+      'long ago. The value is normally below twice `anti_entropy.interval_ms`, and is `+Inf` until anti-entropy has proven a bound.',
+    'from',
+  );
   readonly treePartitions = this.gauge(
     'kindred_tree_partitions',
     'Partitions by the state of their Merkle tree. `owned` counts all partitions on this node. Of those, `unbuilt` trees have not ' +

@@ -11,6 +11,8 @@
  */
 
 import {
+  BarrierProgress,
+  BarrierStep,
   ChangeProgress,
   ComparisonEnded,
   EndComparison,
@@ -64,6 +66,7 @@ interface ReplyNames {
   scanPartition: 'scannedPartition';
   followChanges: 'followedChanges';
   readHealth: 'memberHealth';
+  barrierStep: 'barrierProgress';
 }
 
 /** The calls that every release supports. Don't add new calls to this list. */
@@ -119,7 +122,8 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   read: {
     field: 3,
     bytesMax: ({ key }) => key.byteLength,
-    write: (frame, { key, digestOnly }) => {
+    write: (frame, { key, digestOnly, repair }) => {
+      frame.flag(3, repair === true);
       frame.flag(2, digestOnly);
       frame.bytes(1, key);
     },
@@ -401,9 +405,22 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     background: false,
     needsJoined: false,
   },
+  barrierStep: {
+    field: 26,
+    bytesMax: ({ without }) => namesBytesMax(without),
+    write: encodedBy(BarrierStep),
+    reply: {
+      name: 'barrierProgress',
+      field: 26,
+      bytesMax: ({ waitsFor, unreachable }) => namesBytesMax([waitsFor, ...unreachable]) + 32,
+      write: encodedBy(BarrierProgress),
+    },
+    background: false,
+    needsJoined: true,
+  },
   readHealth: {
     field: 19,
-    bytesMax: ({ nodeIds }) => nodeIds.reduce((bytes, id) => bytes + id.length * 3 + 4, 0),
+    bytesMax: ({ nodeIds }) => namesBytesMax(nodeIds),
     write: encodedBy(ReadHealth),
     reply: { name: 'memberHealth', field: 19, ...alreadyEncoded },
     background: false,
@@ -411,6 +428,10 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     needsJoined: false,
   },
 };
+
+function namesBytesMax(names: readonly string[]): number {
+  return names.reduce((bytes, name) => bytes + name.length * 3 + 4, 0);
+}
 
 function scannedBytesMax({ records, through, further }: ScannedPartition): number {
   let bytes = through.byteLength + 40;

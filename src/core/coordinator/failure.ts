@@ -34,6 +34,8 @@ export type ReplicaFailureReason =
   | 'not-synced'
   | 'refused'
   | 'outdated'
+  /** The store started empty, and serves no reads of the bucket yet. */
+  | 'syncing'
   | 'wrong-layout';
 
 export interface ReplicaFailure {

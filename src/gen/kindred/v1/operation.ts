@@ -74,8 +74,8 @@ export interface StartBarrierRequest {
   region: string;
   /**
    * The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
-   * each region. The barrier then covers only writes that were acknowledged at a quorum level, and promises nothing
-   * about the skipped members. Default: none.
+   * each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
+   * and promises nothing about the skipped members' own data. Default: none.
    */
   withoutNodeIds: string[];
   /** How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes. */

@@ -181,15 +181,15 @@ export interface RegionStatus {
   /** The region of the node. */
   region: string;
   /**
-   * One entry for each other region that stores any of the node's keys, sorted by region. The list is empty if the node
-   * shares no keys with another region.
+   * One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
+   * covers all writes at quorum levels. The list is empty if the node stores no keys.
    */
   lags: RegionLag[];
   /** Whether the node is ready for requests, as its readiness check reports. */
   ready: boolean;
 }
 
-/** An upper bound on how far a node is behind another region. */
+/** An upper bound on how far a node is behind a region. */
 export interface RegionLag {
   /** The source region. */
   fromRegion: string;

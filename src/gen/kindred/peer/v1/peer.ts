@@ -289,6 +289,9 @@ export interface ReplicaCall {
     | //
     /** Returns the health of the node. */
     { $case: "readHealth"; value: ReadHealth }
+    | //
+    /** Runs or polls one step of a failover barrier. */
+    { $case: "barrierStep"; value: BarrierStep }
     | undefined;
   /** The span that made this call. It is set only if the request is sampled. */
   trace?: TraceContext | undefined;
@@ -308,6 +311,8 @@ export interface ReadRecord {
   key: Uint8Array;
   /** Returns only the digest, without the record. */
   digestOnly: boolean;
+  /** True for anti-entropy, which may read from a store that is still syncing. Unset without regions. */
+  repair?: boolean | undefined;
 }
 
 /**
@@ -618,6 +623,9 @@ export interface ReplicaReply {
     | //
     /** The reply to ReadHealth, as an encoded kindred.v1.MemberHealth. */
     { $case: "memberHealth"; value: Uint8Array }
+    | //
+    /** The reply to BarrierStep. */
+    { $case: "barrierProgress"; value: BarrierProgress }
     | undefined;
 }
 
@@ -1011,7 +1019,93 @@ export interface TreeHashes {
     | number
     | undefined;
   /** All changes up to this log position were on disk before the node read its trees. */
-  logPosition?: number | undefined;
+  logPosition?:
+    | number
+    | undefined;
+  /** True if the store started empty and has not finished syncing. This field and the next are set only for level 0. */
+  syncing?:
+    | boolean
+    | undefined;
+  /** True if the node is replaying a backlog of hints to the caller's region, which a scheduled exchange should wait for. */
+  replaying?: boolean | undefined;
+}
+
+/** Starts a step of a failover barrier, or polls it. The node abandons a step that is no longer polled. */
+export interface BarrierStep {
+  /** The step. */
+  step: BarrierStep_Step;
+  /** A random ID below 2^53. All calls for the same run of the step have the same ID. */
+  id: number;
+  /** The members that the barrier skips. */
+  without: string[];
+}
+
+/** The work that the node does. */
+export const BarrierStep_Step = {
+  /** STEP_UNSPECIFIED - Does nothing, so the reply only identifies the node's process. */
+  STEP_UNSPECIFIED: 0,
+  /** STEP_DRAIN - Delivers the hints that count toward acknowledged writes and that the node held when the step started. */
+  STEP_DRAIN: 1,
+  /** STEP_SYNC - Completes an anti-entropy exchange with every peer, and flushes the store. */
+  STEP_SYNC: 2,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type BarrierStep_Step = typeof BarrierStep_Step[keyof typeof BarrierStep_Step];
+
+export namespace BarrierStep_Step {
+  export type STEP_UNSPECIFIED = typeof BarrierStep_Step.STEP_UNSPECIFIED;
+  export type STEP_DRAIN = typeof BarrierStep_Step.STEP_DRAIN;
+  export type STEP_SYNC = typeof BarrierStep_Step.STEP_SYNC;
+  export type UNRECOGNIZED = typeof BarrierStep_Step.UNRECOGNIZED;
+}
+
+export function barrierStep_StepFromJSON(object: any): BarrierStep_Step {
+  switch (object) {
+    case 0:
+    case "STEP_UNSPECIFIED":
+      return BarrierStep_Step.STEP_UNSPECIFIED;
+    case 1:
+    case "STEP_DRAIN":
+      return BarrierStep_Step.STEP_DRAIN;
+    case 2:
+    case "STEP_SYNC":
+      return BarrierStep_Step.STEP_SYNC;
+    case -1:
+    case "UNRECOGNIZED":
+    default:
+      return BarrierStep_Step.UNRECOGNIZED;
+  }
+}
+
+export function barrierStep_StepToJSON(object: BarrierStep_Step): string {
+  switch (object) {
+    case BarrierStep_Step.STEP_UNSPECIFIED:
+      return "STEP_UNSPECIFIED";
+    case BarrierStep_Step.STEP_DRAIN:
+      return "STEP_DRAIN";
+    case BarrierStep_Step.STEP_SYNC:
+      return "STEP_SYNC";
+    case BarrierStep_Step.UNRECOGNIZED:
+    default:
+      return "UNRECOGNIZED";
+  }
+}
+
+/** The state of a barrier's step on one node. */
+export interface BarrierProgress {
+  /** Whether the step is complete. */
+  done: boolean;
+  /** The Hello.replica_id of the node's store. */
+  replicaId: number;
+  /** The Hello.generation of the node's process. */
+  generation: number;
+  /** What the step is waiting for, as a phrase such as `replaying hints to e1`. Empty if the step is complete. */
+  waitsFor: string;
+  /** The members that the step needs, but that the node can't reach. */
+  unreachable: string[];
+  /** The number of keys that the step has repaired. */
+  keysRepaired: number;
 }
 
 /** The keys under the requested leaves. */
@@ -1158,6 +1252,8 @@ export const ReplicaError_Kind = {
   KIND_INVALID: 6,
   /** KIND_OUTDATED - The record may be older than tombstones that the replica has garbage-collected. */
   KIND_OUTDATED: 7,
+  /** KIND_SYNCING - The store started empty, and serves no reads of the bucket until it has synced with the other replicas. */
+  KIND_SYNCING: 8,
   UNRECOGNIZED: -1,
 } as const;
 
@@ -1172,6 +1268,7 @@ export namespace ReplicaError_Kind {
   export type KIND_RECORD_DAMAGED = typeof ReplicaError_Kind.KIND_RECORD_DAMAGED;
   export type KIND_INVALID = typeof ReplicaError_Kind.KIND_INVALID;
   export type KIND_OUTDATED = typeof ReplicaError_Kind.KIND_OUTDATED;
+  export type KIND_SYNCING = typeof ReplicaError_Kind.KIND_SYNCING;
   export type UNRECOGNIZED = typeof ReplicaError_Kind.UNRECOGNIZED;
 }
 
@@ -1201,6 +1298,9 @@ export function replicaError_KindFromJSON(object: any): ReplicaError_Kind {
     case 7:
     case "KIND_OUTDATED":
       return ReplicaError_Kind.KIND_OUTDATED;
+    case 8:
+    case "KIND_SYNCING":
+      return ReplicaError_Kind.KIND_SYNCING;
     case -1:
     case "UNRECOGNIZED":
     default:
@@ -1226,6 +1326,8 @@ export function replicaError_KindToJSON(object: ReplicaError_Kind): string {
       return "KIND_INVALID";
     case ReplicaError_Kind.KIND_OUTDATED:
       return "KIND_OUTDATED";
+    case ReplicaError_Kind.KIND_SYNCING:
+      return "KIND_SYNCING";
     case ReplicaError_Kind.UNRECOGNIZED:
     default:
       return "UNRECOGNIZED";
@@ -2580,6 +2682,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHealth":
         ReadHealth.encode(message.call.value, writer.uint32(154).fork()).join();
         break;
+      case "barrierStep":
+        BarrierStep.encode(message.call.value, writer.uint32(210).fork()).join();
+        break;
     }
     if (message.trace !== undefined) {
       TraceContext.encode(message.trace, writer.uint32(802).fork()).join();
@@ -2752,6 +2857,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "readHealth", value: ReadHealth.decode(reader, reader.uint32()) };
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.call = { $case: "barrierStep", value: BarrierStep.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -2840,6 +2953,10 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.readHealth) }
         : isSet(object.read_health)
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.read_health) }
+        : isSet(object.barrierStep)
+        ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrierStep) }
+        : isSet(object.barrier_step)
+        ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrier_step) }
         : undefined,
       trace: isSet(object.trace) ? TraceContext.fromJSON(object.trace) : undefined,
     };
@@ -2887,6 +3004,8 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.followChanges = FollowChanges.toJSON(message.call.value);
     } else if (message.call?.$case === "readHealth") {
       obj.readHealth = ReadHealth.toJSON(message.call.value);
+    } else if (message.call?.$case === "barrierStep") {
+      obj.barrierStep = BarrierStep.toJSON(message.call.value);
     }
     if (message.trace !== undefined) {
       obj.trace = TraceContext.toJSON(message.trace);
@@ -3004,6 +3123,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         }
         break;
       }
+      case "barrierStep": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "barrierStep", value: BarrierStep.fromPartial(object.call.value) };
+        }
+        break;
+      }
     }
     message.trace = (object.trace !== undefined && object.trace !== null)
       ? TraceContext.fromPartial(object.trace)
@@ -3098,7 +3223,7 @@ export const TraceContext: MessageFns<TraceContext> = {
 };
 
 function createBaseReadRecord(): ReadRecord {
-  return { key: noBytes, digestOnly: false };
+  return { key: noBytes, digestOnly: false, repair: undefined };
 }
 
 export const ReadRecord: MessageFns<ReadRecord> = {
@@ -3108,6 +3233,9 @@ export const ReadRecord: MessageFns<ReadRecord> = {
     }
     if (message.digestOnly !== false) {
       writer.uint32(16).bool(message.digestOnly);
+    }
+    if (message.repair !== undefined) {
+      writer.uint32(24).bool(message.repair);
     }
     return writer;
   },
@@ -3141,6 +3269,14 @@ export const ReadRecord: MessageFns<ReadRecord> = {
             message.digestOnly = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.repair = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3161,6 +3297,7 @@ export const ReadRecord: MessageFns<ReadRecord> = {
         : isSet(object.digest_only)
         ? globalThis.Boolean(object.digest_only)
         : false,
+      repair: isSet(object.repair) ? globalThis.Boolean(object.repair) : undefined,
     };
   },
 
@@ -3172,6 +3309,9 @@ export const ReadRecord: MessageFns<ReadRecord> = {
     if (message.digestOnly !== false) {
       obj.digestOnly = message.digestOnly;
     }
+    if (message.repair !== undefined) {
+      obj.repair = message.repair;
+    }
     return obj;
   },
 
@@ -3182,6 +3322,7 @@ export const ReadRecord: MessageFns<ReadRecord> = {
     const message = createBaseReadRecord();
     message.key = object.key ?? noBytes;
     message.digestOnly = object.digestOnly ?? false;
+    message.repair = object.repair ?? undefined;
     return message;
   },
 };
@@ -4815,6 +4956,9 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "memberHealth":
         writer.uint32(154).bytes(message.reply.value);
         break;
+      case "barrierProgress":
+        BarrierProgress.encode(message.reply.value, writer.uint32(210).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4984,6 +5128,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "memberHealth", value: reader.bytes() };
             continue;
           }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.reply = { $case: "barrierProgress", value: BarrierProgress.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5063,6 +5215,10 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "memberHealth", value: bytesFromBase64(object.memberHealth) }
         : isSet(object.member_health)
         ? { $case: "memberHealth", value: bytesFromBase64(object.member_health) }
+        : isSet(object.barrierProgress)
+        ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrierProgress) }
+        : isSet(object.barrier_progress)
+        ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrier_progress) }
         : undefined,
     };
   },
@@ -5108,6 +5264,8 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.followedChanges = FollowedChanges.toJSON(message.reply.value);
     } else if (message.reply?.$case === "memberHealth") {
       obj.memberHealth = base64FromBytes(message.reply.value);
+    } else if (message.reply?.$case === "barrierProgress") {
+      obj.barrierProgress = BarrierProgress.toJSON(message.reply.value);
     }
     return obj;
   },
@@ -5224,6 +5382,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "memberHealth": {
         if (object.reply?.value !== undefined && object.reply?.value !== null) {
           message.reply = { $case: "memberHealth", value: object.reply.value };
+        }
+        break;
+      }
+      case "barrierProgress": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "barrierProgress", value: BarrierProgress.fromPartial(object.reply.value) };
         }
         break;
       }
@@ -6861,7 +7025,14 @@ export const HintKept: MessageFns<HintKept> = {
 };
 
 function createBaseTreeHashes(): TreeHashes {
-  return { ready: false, hashes: noBytes, log: undefined, logPosition: undefined };
+  return {
+    ready: false,
+    hashes: noBytes,
+    log: undefined,
+    logPosition: undefined,
+    syncing: undefined,
+    replaying: undefined,
+  };
 }
 
 export const TreeHashes: MessageFns<TreeHashes> = {
@@ -6877,6 +7048,12 @@ export const TreeHashes: MessageFns<TreeHashes> = {
     }
     if (message.logPosition !== undefined) {
       writer.uint32(32).uint64(message.logPosition);
+    }
+    if (message.syncing !== undefined) {
+      writer.uint32(40).bool(message.syncing);
+    }
+    if (message.replaying !== undefined) {
+      writer.uint32(48).bool(message.replaying);
     }
     return writer;
   },
@@ -6926,6 +7103,22 @@ export const TreeHashes: MessageFns<TreeHashes> = {
             message.logPosition = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.syncing = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.replaying = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6948,6 +7141,8 @@ export const TreeHashes: MessageFns<TreeHashes> = {
         : isSet(object.log_position)
         ? globalThis.Number(object.log_position)
         : undefined,
+      syncing: isSet(object.syncing) ? globalThis.Boolean(object.syncing) : undefined,
+      replaying: isSet(object.replaying) ? globalThis.Boolean(object.replaying) : undefined,
     };
   },
 
@@ -6965,6 +7160,12 @@ export const TreeHashes: MessageFns<TreeHashes> = {
     if (message.logPosition !== undefined) {
       obj.logPosition = Math.round(message.logPosition);
     }
+    if (message.syncing !== undefined) {
+      obj.syncing = message.syncing;
+    }
+    if (message.replaying !== undefined) {
+      obj.replaying = message.replaying;
+    }
     return obj;
   },
 
@@ -6977,6 +7178,272 @@ export const TreeHashes: MessageFns<TreeHashes> = {
     message.hashes = object.hashes ?? noBytes;
     message.log = object.log ?? undefined;
     message.logPosition = object.logPosition ?? undefined;
+    message.syncing = object.syncing ?? undefined;
+    message.replaying = object.replaying ?? undefined;
+    return message;
+  },
+};
+
+function createBaseBarrierStep(): BarrierStep {
+  return { step: 0, id: 0, without: [] };
+}
+
+export const BarrierStep: MessageFns<BarrierStep> = {
+  encode(message: BarrierStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.step !== 0) {
+      writer.uint32(8).int32(message.step);
+    }
+    if (message.id !== 0) {
+      writer.uint32(17).fixed64(message.id);
+    }
+    for (const v of message.without) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BarrierStep {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBarrierStep();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.step = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.id = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.without.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BarrierStep {
+    return {
+      step: isSet(object.step) ? barrierStep_StepFromJSON(object.step) : 0,
+      id: isSet(object.id) ? globalThis.Number(object.id) : 0,
+      without: globalThis.Array.isArray(object?.without) ? object.without.map((e: any) => globalThis.String(e)) : [],
+    };
+  },
+
+  toJSON(message: BarrierStep): unknown {
+    const obj: any = {};
+    if (message.step !== 0) {
+      obj.step = barrierStep_StepToJSON(message.step);
+    }
+    if (message.id !== 0) {
+      obj.id = Math.round(message.id);
+    }
+    if (message.without?.length) {
+      obj.without = message.without;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<BarrierStep>): BarrierStep {
+    return BarrierStep.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BarrierStep>): BarrierStep {
+    const message = createBaseBarrierStep();
+    message.step = object.step ?? 0;
+    message.id = object.id ?? 0;
+    message.without = object.without?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseBarrierProgress(): BarrierProgress {
+  return { done: false, replicaId: 0, generation: 0, waitsFor: "", unreachable: [], keysRepaired: 0 };
+}
+
+export const BarrierProgress: MessageFns<BarrierProgress> = {
+  encode(message: BarrierProgress, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.done !== false) {
+      writer.uint32(8).bool(message.done);
+    }
+    if (message.replicaId !== 0) {
+      writer.uint32(17).fixed64(message.replicaId);
+    }
+    if (message.generation !== 0) {
+      writer.uint32(25).fixed64(message.generation);
+    }
+    if (message.waitsFor !== "") {
+      writer.uint32(34).string(message.waitsFor);
+    }
+    for (const v of message.unreachable) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.keysRepaired !== 0) {
+      writer.uint32(48).uint64(message.keysRepaired);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BarrierProgress {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBarrierProgress();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.done = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.waitsFor = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.unreachable.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.keysRepaired = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BarrierProgress {
+    return {
+      done: isSet(object.done) ? globalThis.Boolean(object.done) : false,
+      replicaId: isSet(object.replicaId)
+        ? globalThis.Number(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.Number(object.replica_id)
+        : 0,
+      generation: isSet(object.generation) ? globalThis.Number(object.generation) : 0,
+      waitsFor: isSet(object.waitsFor)
+        ? globalThis.String(object.waitsFor)
+        : isSet(object.waits_for)
+        ? globalThis.String(object.waits_for)
+        : "",
+      unreachable: globalThis.Array.isArray(object?.unreachable)
+        ? object.unreachable.map((e: any) => globalThis.String(e))
+        : [],
+      keysRepaired: isSet(object.keysRepaired)
+        ? globalThis.Number(object.keysRepaired)
+        : isSet(object.keys_repaired)
+        ? globalThis.Number(object.keys_repaired)
+        : 0,
+    };
+  },
+
+  toJSON(message: BarrierProgress): unknown {
+    const obj: any = {};
+    if (message.done !== false) {
+      obj.done = message.done;
+    }
+    if (message.replicaId !== 0) {
+      obj.replicaId = Math.round(message.replicaId);
+    }
+    if (message.generation !== 0) {
+      obj.generation = Math.round(message.generation);
+    }
+    if (message.waitsFor !== "") {
+      obj.waitsFor = message.waitsFor;
+    }
+    if (message.unreachable?.length) {
+      obj.unreachable = message.unreachable;
+    }
+    if (message.keysRepaired !== 0) {
+      obj.keysRepaired = Math.round(message.keysRepaired);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<BarrierProgress>): BarrierProgress {
+    return BarrierProgress.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BarrierProgress>): BarrierProgress {
+    const message = createBaseBarrierProgress();
+    message.done = object.done ?? false;
+    message.replicaId = object.replicaId ?? 0;
+    message.generation = object.generation ?? 0;
+    message.waitsFor = object.waitsFor ?? "";
+    message.unreachable = object.unreachable?.map((e) => e) || [];
+    message.keysRepaired = object.keysRepaired ?? 0;
     return message;
   },
 };
