@@ -64,7 +64,12 @@ export function ownMember(config: Config): MemberConfig {
 /** Returns the settings that all nodes must agree on, as canonical JSON. Peers compare it when they connect. */
 export function canonicalConfiguration(config: Pick<Config, 'buckets' | 'cluster' | 'members'>): string {
   const { buckets, cluster, members } = config;
-  return canonicalJson(asWritten({ buckets, cluster, members }));
+  return canonicalJson(asWritten({ buckets: buckets.map(settingsOf), cluster, members }));
+}
+
+/** Omits the owner class, which a configuration file can't contain. */
+export function settingsOf({ ownerClass: _, ...settings }: Bucket): Omit<Bucket, 'ownerClass'> {
+  return settings;
 }
 
 /** Converts field names to the snake_case of a configuration file. */

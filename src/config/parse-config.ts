@@ -13,6 +13,7 @@ import { joiningNode } from './joining-node.ts';
 import { type AvailableMemory, chooseBudget, type MemoryBudget } from './memory-budget.ts';
 import { nearest } from './nearest-name.ts';
 import { type Path, type Problem, pathText } from './problem.ts';
+import { regionWarnings } from './regions.ts';
 import { checkRelations } from './relations.ts';
 import { checkShape, knobs, type Setting } from './schema.ts';
 import type { RawConfig } from './settings.ts';
@@ -94,16 +95,16 @@ function foundingPart(raw: RawConfig, node: string, sources: ConfigSources): Con
   return { cluster, members, buckets, gossip };
 }
 
-/** Parses `id@host[:client[:peer[:http]]][/zone[*weight]]`, as in `n1@10.0.0.1:7400:7500:7600/rack-a*2`. */
+/** Parses `[region/]id@host[:client[:peer[:http]]][/zone[*weight]]`, as in `eu/n1@10.0.0.1:7400:7500:7600/rack-a*2`. */
 export function parseMemberFlag(text: string): Record<string, unknown> {
   const match =
-    /^(?<id>[^@]+)@(?<host>\[[^\]]+\]|[^:/*[\]]+)(?::(?<client>\d+)(?::(?<peer>\d+)(?::(?<http>\d+))?)?)?(?:\/(?<zone>[^*]+))?(?:\*(?<weight>[\d.]+))?$/.exec(
+    /^(?:(?<region>[^@/]+)\/)?(?<id>[^@]+)@(?<host>\[[^\]]+\]|[^:/*[\]]+)(?::(?<client>\d+)(?::(?<peer>\d+)(?::(?<http>\d+))?)?)?(?:\/(?<zone>[^*]+))?(?:\*(?<weight>[\d.]+))?$/.exec(
       text,
     );
   const parts = match?.groups;
   if (parts === undefined) {
     throw new ConfigError([
-      `--member ${text}: must be id@host[:client_port[:peer_port[:http_port]]][/zone][*weight], such as n1@10.0.0.1:7400:7500:7600/rack-a`,
+      `--member ${text}: must be [region/]id@host[:client_port[:peer_port[:http_port]]][/zone][*weight], such as n1@10.0.0.1:7400:7500:7600/rack-a`,
     ]);
   }
   return {
@@ -112,6 +113,7 @@ export function parseMemberFlag(text: string): Record<string, unknown> {
     ...(parts['client'] !== undefined && { client_port: Number(parts['client']) }),
     ...(parts['peer'] !== undefined && { peer_port: Number(parts['peer']) }),
     ...(parts['http'] !== undefined && { http_port: Number(parts['http']) }),
+    ...(parts['region'] !== undefined && { region: parts['region'] }),
     ...(parts['zone'] !== undefined && { zone: parts['zone'] }),
     ...(parts['weight'] !== undefined && { weight: Number(parts['weight']) }),
   };
@@ -227,7 +229,8 @@ function warningsOf(config: Config, raw: RawConfig, file: ConfigFile | undefined
     );
   }
   const zones = new Set(config.members.map((member) => member.zone)).size;
-  if (zones < config.cluster.replication && config.members.length > 1) {
+  if (config.members[0]?.region !== undefined) warnings.push(...regionWarnings(config));
+  else if (zones < config.cluster.replication && config.members.length > 1) {
     warnings.push(
       `members are in ${zones} zone${zones === 1 ? '' : 's'} and cluster.replication is ${config.cluster.replication}: replicas of a key will share a zone`,
     );

@@ -79,3 +79,13 @@ function checkLeaderRegion(
     report('leader_region', `is ${leaderRegion}, where the bucket has no copies: choose one of ${choices}`);
   }
 }
+
+/** Warns about each region that has too few zones for its copies. */
+export function regionWarnings({ members, buckets }: Config): readonly string[] {
+  return regionsOf(members).flatMap((region) => {
+    const zones = new Set(members.filter((member) => member.region === region).map(({ zone }) => zone)).size;
+    const crowded = buckets.find(({ copies }) => (copies?.[region] ?? 0) > zones);
+    if (crowded === undefined) return [];
+    return `the members of ${region} are in ${zones} zone${zones === 1 ? '' : 's'} and bucket ${crowded.name} has ${crowded.copies?.[region]} copies there: replicas of a key will share a zone`;
+  });
+}

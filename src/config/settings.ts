@@ -8,6 +8,7 @@
  */
 
 import * as z from 'zod';
+import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
 import { hostProblem } from './host.ts';
 import { budgetBytesMin } from './memory-budget.ts';
 
@@ -43,11 +44,7 @@ const id = () =>
       'must be 1 to 63 of a-z, 0-9 and -, neither first nor last -',
     );
 
-// A region name starts with a letter, because JavaScript would reorder the keys of `copies` if they were numbers.
-const regionName = () =>
-  z
-    .string()
-    .regex(/^[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/, 'must be 1 to 63 of a-z, 0-9 and -, starting with a letter');
+const regionName = () => z.string().regex(regionNamePattern, `must be ${regionNameRule}`);
 
 const host = () =>
   z.string().check(({ value, issues }) => {

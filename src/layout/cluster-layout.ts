@@ -16,6 +16,7 @@ import {
   type ChangedPartition,
   type ChangeStep,
   type ClusterMap,
+  hasRegions,
   type MapMember,
   membersOf,
   type PartitionOwners,
@@ -368,8 +369,10 @@ export class ClusterLayout implements Layout {
   #take(map: ClusterMap): void {
     // A request that is in flight may still use the class of a bucket that the new map deletes or moves to another class.
     const kept = new Set(map.present.buckets.map(({ ownerClass }) => ownerClass));
-    const retired = this.region === undefined ? [] : this.classNumbers.filter((each) => !kept.has(each));
+    const retired = hasRegions(map) ? this.classNumbers.filter((each) => !kept.has(each)) : [];
     for (const ownerClass of retired) this.#retired.set(ownerClass, this.#ownersFor(ownerClass));
+    // A configuration that was exported from the cluster can number its classes differently from the cluster's map.
+    for (const ownerClass of kept) this.#retired.delete(ownerClass as OwnerClass);
     this.#map = map;
     this.#locateMembers();
     this.#buckets.clear();

@@ -5,8 +5,15 @@ import {
   configurationDifferences,
 } from '../config/config.ts';
 import { mayStartWithJoinedMap } from '../core/cluster-map/change-duties.ts';
-import { type ClusterMap, decodeMap, encodeMap, membersOf } from '../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../core/cluster-map/map-format.ts';
+import {
+  type ClusterMap,
+  decodeMap,
+  encodeMap,
+  hasRegions,
+  type MapMember,
+  membersOf,
+} from '../core/cluster-map/cluster-map.ts';
+import { formatOfMap, regionsFormat } from '../core/cluster-map/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLost } from '../core/membership/store-validity.ts';
@@ -36,11 +43,18 @@ export async function adoptStoredMap(
     await identity.saveClusterMap(encodeMap(joined), formatOfMap(joined));
     map = joined;
   }
-  if (map === undefined || map.number === 1) return;
+  if (map === undefined || map.number === 1) {
+    // Map 1 is never stored, so raise the format here. An empty node that still waits for its peers to accept a new layout
+    // may have been given regions by mistake, so it keeps its format until the next start.
+    if (hasRegions(layout.map) && identity.format < regionsFormat && identity.layoutWitnesses.length === 0)
+      await identity.raiseFormat(regionsFormat);
+    return;
+  }
   requireMember(map, layout.self.id, config.storage.path);
   const { replicaId, former } = identity;
   if (isLost(map, { replicaId, formerReplicaId: former?.replicaId ?? 0 }))
     throw removedNode(map, layout.self.id, config.storage.path);
+  requireRegion(map, layout.self, config.storage.path);
   layout.adopt(map);
   // A node that has just joined took its members and buckets from the map, so there is nothing to compare.
   if (joined !== undefined) return;
@@ -66,6 +80,17 @@ export async function adoptStoredMap(
 /** Throws IdentityError if the node isn't a member in the map that is stored at `path`. */
 export function requireMember(map: ClusterMap, node: NodeId, path: string): void {
   if (!membersOf(map).some(({ id }) => id === node)) throw removedNode(map, node, path);
+}
+
+/** Throws IdentityError if the configuration puts the node in another region than the map does. It may omit the region. */
+function requireRegion(map: ClusterMap, { id, region }: MapMember, path: string): void {
+  const mapped = membersOf(map).find((member) => member.id === id)?.region;
+  if (mapped === undefined || (region ?? mapped) === mapped) return;
+  throw new IdentityError(
+    'other-layout',
+    `the data in ${path} belongs to ${id} in the region ${mapped}, but the configuration says ${region}. A member's region never changes: ` +
+      `set it back to ${mapped}, or add a new node in ${region}`,
+  );
 }
 
 function removedNode({ clusterId }: ClusterMap, node: NodeId, path: string): IdentityError {

@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect, test } from 'vitest';
 import { canonicalConfiguration } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
-import { closedEpochsFormat, valueFilesFormat } from '../../src/storage/stores/identity-format.ts';
+import { closedEpochsFormat, newestFormat } from '../../src/storage/stores/identity-format.ts';
 import { checkoutOfRelease, releaseCommits, releases } from '../../tools/releases.ts';
 import { planOf } from './plan/generate-plan.ts';
 import type { FaultPlan, SeedPlan } from './plan/seed-plan.ts';
@@ -25,7 +25,7 @@ test.each([1, 2, 3, 4])(
   },
 );
 
-const nextFormat = valueFilesFormat + 1;
+const nextFormat = newestFormat + 1;
 const nextRelease: NodeProgram = {
   ...thisRelease,
   name: 'the next release',

@@ -1,6 +1,7 @@
 import { onAnything } from '../../core/access/permission.ts';
 import { grouped, invalid } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { leaderRegionOf } from '../../core/layout/regions.ts';
 import {
   BucketServiceDefinition,
   ConflictPolicy,
@@ -68,5 +69,7 @@ function bucketMessage(bucket: Bucket): WireBucket {
     maxSiblings: bucket.siblingsMax,
     defaultTtl: bucket.ttlMs === undefined ? undefined : durationOfMs(bucket.ttlMs),
     maxValueBytes: bucket.valueBytesMax,
+    copies: { ...bucket.copies },
+    leaderRegion: bucket.conflictPolicy === 'linearizable' ? (leaderRegionOf(bucket) ?? '') : '',
   };
 }

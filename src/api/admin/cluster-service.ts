@@ -1,8 +1,14 @@
 /** ClusterService: membership changes, cluster recovery and bucket administration. */
 
-import { asWritten } from '../../config/config.ts';
+import { asWritten, settingsOf } from '../../config/config.ts';
 import { onBucket, onCluster } from '../../core/access/permission.ts';
-import type { ChangeStep, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import {
+  type ChangeStep,
+  type ClusterMap,
+  hasRegions,
+  type MapMember,
+} from '../../core/cluster-map/cluster-map.ts';
+import { regionLosses } from '../../core/cluster-map/region-loss.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import { nodeId } from '../../core/identity.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
@@ -15,7 +21,6 @@ import {
   type ClusterStatus,
   MemberState,
   type PlanChangeRequest,
-  type ChangePlan as WirePlan,
   ChangeStep as WireStep,
 } from '../../gen/kindred/v1/cluster.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
@@ -23,14 +28,13 @@ import { type Call, type Service, service } from '../../grpc-server/service.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type {
   Administration,
-  ChangePlan,
-  ChangeSpec,
   MemberStatus,
   ObservedChange,
 } from '../../reconfiguration/admin/administration.ts';
 import { namedBucket } from '../key-value/named-key.ts';
 import { accepted } from './accepted-change.ts';
 import { type MessageSizeLimits, newBucket, newSettings } from './bucket-changes.ts';
+import { bucketCopies, changeSpecOf, planMessage } from './plan-messages.ts';
 
 export interface ClusterDependencies {
   readonly administration: Administration;
@@ -46,19 +50,21 @@ export function clusterService({ administration, sizeLimits, layout }: ClusterDe
     ClusterServiceDefinition,
     {
       async planChange(request: PlanChangeRequest) {
-        return { plan: planMessage(await accepted(administration.plan(changeRequestOf(request)))) };
+        return { plan: planMessage(await accepted(administration.plan(changeSpecOf(request)))) };
       },
       async applyChange({ planId }) {
         if (planId === '') throw invalid('plan_id', 'is required; call PlanChange to get a plan ID');
         const { map } = await accepted(administration.apply(planId));
-        return { mapNumber: map.number };
+        return { mapNumber: map.number, ...(map.change === undefined && { isComplete: true }) };
       },
       async abortChange({ lost }) {
         const { map } = await accepted(administration.abort({ lost: lost.map(nodeId) }));
         return { mapNumber: map.number };
       },
-      async recoverCluster({ lost, confirm }) {
-        const { map, left } = await accepted(administration.recover({ lost: lost.map(nodeId), confirm }));
+      async recoverCluster({ lost, lostRegions, confirm }) {
+        const { map, left } = await accepted(
+          administration.recover({ lost: lost.map(nodeId), lostRegions, confirm }),
+        );
         return {
           mapNumber: map.number,
           deciders: map.deciders.map(({ node }) => node),
@@ -125,33 +131,6 @@ export function clusterService({ administration, sizeLimits, layout }: ClusterDe
   );
 }
 
-function changeRequestOf({ add, remove, replace, weights, zones, lost }: PlanChangeRequest): ChangeSpec {
-  return {
-    add: add.map(nodeId),
-    remove: remove.map(nodeId),
-    replace: replace.map(({ oldId, newId }) => [nodeId(oldId), nodeId(newId)] as const),
-    weights,
-    zones,
-    lost: lost.map(nodeId),
-  };
-}
-
-function planMessage({ id, mapNumber, moves, notes }: ChangePlan): WirePlan {
-  return {
-    id,
-    mapNumber,
-    copiesMoved: moves.copies,
-    copies: moves.of,
-    members: moves.members.map(({ node, before, after, gains }) => ({
-      id: node,
-      copiesBefore: before,
-      copiesAfter: after,
-      copiesReceived: gains,
-    })),
-    notes: [...notes],
-  };
-}
-
 async function statusMessage(
   administration: Pick<Administration, 'status'>,
   layout: ClusterDependencies['layout'],
@@ -171,6 +150,7 @@ async function statusMessage(
     change: changeMessage(map, change),
     waitsFor: [...waitsFor],
     droppedBuckets: (map.deleted ?? []).flatMap(({ name, isGone }) => (isGone ? [] : name)),
+    regionLosses: regionLosses(map.present, map.deciders),
   };
 }
 
@@ -210,7 +190,7 @@ function ownedFraction(
 
 /** Builds the `ClusterMember` message for a node that has no partitions. */
 function nodeMessage(
-  { id, host, clientPort, peerPort, zone, weight }: MapMember,
+  { id, host, clientPort, peerPort, region, zone, weight }: MapMember,
   state: MemberState,
 ): ClusterMember {
   const name = host.includes(':') ? `[${host}]` : host;
@@ -219,6 +199,7 @@ function nodeMessage(
     state,
     address: `${name}:${clientPort}`,
     peerAddress: `${name}:${peerPort}`,
+    ...(region !== undefined && { region }),
     zone,
     weight,
     ownedFraction: 0,
@@ -239,14 +220,10 @@ const changeStates: Readonly<Record<ObservedChange['state'], ClusterChange_State
   aborted: ClusterChange_State.STATE_ABORTED,
 };
 
-/** Returns the buckets whose replication factor is changing. */
+/** Returns the buckets whose copies are changing. */
 function changedCopies({ present, change }: ClusterMap): readonly BucketCopies[] {
   if (change === undefined) return [];
-  const [before, after] = change.step === 'tidy' ? [change.other, present] : [present, change.other];
-  return before.buckets.flatMap(({ name, replication: copiesBefore }) => {
-    const copiesAfter = after.buckets.find((bucket) => bucket.name === name)?.replication ?? copiesBefore;
-    return copiesAfter === copiesBefore ? [] : { name, copiesBefore, copiesAfter };
-  });
+  return change.step === 'tidy' ? bucketCopies(change.other, present) : bucketCopies(present, change.other);
 }
 
 function changeMessage(map: ClusterMap, change: ObservedChange | undefined): ClusterChange | undefined {
@@ -266,8 +243,9 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
 function configurationText({ clusterId, replication, partitions, present }: ClusterMap): string {
   // In a configuration file, no bucket's replication factor may exceed the cluster's.
   const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));
-  const cluster = { id: clusterId, replication: most, partitions };
+  // With regions, every bucket has its own copies, and a default replication factor would only mislead.
+  const cluster = { id: clusterId, ...(!hasRegions({ present }) && { replication: most }), partitions };
   // The configuration file has no setting for `ringName`, so omit it. A replacement node gets its ring name from the cluster map.
   const members = present.members.map(({ ringName: _, ...member }) => member);
-  return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets }));
+  return JSON.stringify(asWritten({ cluster, members, buckets: present.buckets.map(settingsOf) }));
 }

@@ -1,4 +1,5 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { parseRegionCopies, regionCopiesText, replicationOf } from '../../core/layout/regions.ts';
 import { type Bucket, BucketServiceDefinition, conflictPolicyToJSON } from '../../gen/kindred/v1/bucket.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import {
@@ -21,6 +22,9 @@ import { type CommandContext, type CommandRun, clientAction } from '../run-comma
 interface SettingFlags extends ConnectionFlags {
   readonly set: Readonly<Record<string, string>>;
   readonly replication?: string;
+  readonly copies?: string;
+  readonly leaderRegion?: string;
+  readonly level?: string;
 }
 
 interface UpdateFlags extends SettingFlags {
@@ -41,6 +45,7 @@ export function addBucketCommands(program: Command, context: CommandContext): vo
     clientAction(context, createBucket),
   );
   addSettingOptions(bucket, 'update', 'change the settings of a bucket')
+    .alias('set')
     .addHelpText(
       'after',
       '\nTo reset a setting to its default, leave the value empty, as in "--set ttl_ms=".',
@@ -74,8 +79,9 @@ async function updateBucket(run: CommandRun<UpdateFlags>, name: string): Promise
   const request = { name, settings: settingsOf(run.flags) };
   const { mapNumber, isCopied } = await run.client.mutate(ClusterServiceDefinition, 'updateBucket', request);
   if (isCopied && run.flags.watch === true) return await watchToEnd(run, mapNumber);
+  const what = 'replication' in request.settings ? 'replication factor' : 'replicas';
   run.print({ mapNumber, isCopied }, () => {
-    if (isCopied) tellMap(run, mapNumber, `changing the replication factor of bucket ${name}`);
+    if (isCopied) tellMap(run, mapNumber, `changing the ${what} of bucket ${name}`);
     else run.terminal.out(`updated bucket ${name}\n`);
   });
   return CLIENT_EXIT.ok;
@@ -104,6 +110,9 @@ function addSettingOptions(bucket: Command, verb: string, description: string): 
         'bucket name of 1 to 64 lowercase letters, digits, underscores, periods and hyphens',
       )
       .option('--replication <copies>', 'replication factor, from 1 to 15')
+      .option('--copies <region=count>', 'replicas in each region, such as eu=3,us=3; other regions get none')
+      .option('--leader-region <region>', 'region that normally leads the keys of a linearizable bucket')
+      .option('--level <level>', 'default level of reads and writes, such as quorum or local-quorum')
       .addOption(
         new Option(
           '-s, --set <field=value>',
@@ -119,8 +128,16 @@ function unknownAdvice({ flags }: CommandRun): string {
   return `check whether the change was applied: ${clusterCommand(flags, 'buckets')}`;
 }
 
-function settingsOf({ set, replication }: SettingFlags): Record<string, string> {
-  return { ...set, ...(replication !== undefined && { replication }) };
+function settingsOf({ set, replication, copies, leaderRegion, level }: SettingFlags): Record<string, string> {
+  if (copies && parseRegionCopies(copies) === undefined)
+    throw new UsageError(`--copies ${copies}: list each region once with its count, such as eu=3,us=3`);
+  return {
+    ...(level !== undefined && { read_level: level, write_level: level }),
+    ...set,
+    ...(replication !== undefined && { replication }),
+    ...(copies !== undefined && { copies }),
+    ...(leaderRegion !== undefined && { leader_region: leaderRegion }),
+  };
 }
 
 function collectSetting(text: string, before: SettingFlags['set']): SettingFlags['set'] {
@@ -148,6 +165,10 @@ function bucketJson(bucket: Bucket) {
   return {
     name: bucket.name,
     replication: bucket.replication,
+    ...(Object.keys(bucket.copies).length > 0 && {
+      copies: replicationOf(bucket.copies).copies,
+      leaderRegion: bucket.leaderRegion || null,
+    }),
     read: word(consistencyLevelToJSON(bucket.defaultRead), 'CONSISTENCY_LEVEL_'),
     write: word(consistencyLevelToJSON(bucket.defaultWrite), 'CONSISTENCY_LEVEL_'),
     durability: word(durabilityToJSON(bucket.defaultDurability), 'DURABILITY_'),
@@ -169,7 +190,7 @@ function word(constant: string, prefix: string): string {
 function bucketsText(buckets: readonly BucketReport[], columns: number): string {
   const head = [
     'bucket',
-    'N',
+    buckets.some(({ copies }) => copies !== undefined) ? 'copies' : 'N',
     'read',
     'write',
     'durability',
@@ -181,7 +202,9 @@ function bucketsText(buckets: readonly BucketReport[], columns: number): string 
   ];
   const rows = buckets.map((bucket) => [
     bucket.name,
-    String(bucket.replication),
+    bucket.copies === undefined
+      ? String(bucket.replication)
+      : regionCopiesText(bucket.copies) + (bucket.leaderRegion ? ` (leader ${bucket.leaderRegion})` : ''),
     bucket.read,
     bucket.write,
     bucket.durability,

@@ -7,7 +7,7 @@ import { addConnectionOptions, type ConnectionFlags } from '../client/request-op
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { type BackupBucket, type BackupManifest, readManifest } from '../export/backup-folder.ts';
 import type { ImportTotals } from '../export/import-run.ts';
-import type { PlannedBucket } from '../export/planned-bucket.ts';
+import { type PlannedBucket, textOf } from '../export/planned-bucket.ts';
 import {
   advanceRevisions,
   backupProblems,
@@ -189,15 +189,27 @@ function restoreCommand(
 
 function settingsNote({ name, exists, settings, had }: PlannedBucket, flags: RestoreFlags): string {
   if (!exists) {
-    const levels = Object.keys(had).filter((field) => field !== 'replication');
+    const levels = Object.keys(had).filter((field) => field.endsWith('_level'));
     const lowered = levels.map(
       (field) => `. Its ${field} was lowered from ${had[field]} to ${settings[field]}`,
     );
+    if ('copies' in had) {
+      const now = textOf(settings['copies'] ?? settings['replication']);
+      return `bucket ${name} had the copies ${had['copies']}, but this cluster has other regions or too few nodes, so its copies are ${now}${lowered.join('')}`;
+    }
     return `bucket ${name} had a replication factor of ${had['replication']}, but this cluster has too few nodes for that${lowered.join('')}`;
   }
   if ('conflict_policy' in had)
     return `bucket ${name} already exists with a different conflict_policy. In the backup it was ${had['conflict_policy']}`;
-  const changes = Object.entries(had).flatMap(([field, value]) => ['--set', `${field}=${value}`]);
+  // A bucket that gains its second region must be given its levels, even if they stay the same.
+  const levels = 'copies' in had && {
+    read_level: settings['read_level'],
+    write_level: settings['write_level'],
+  };
+  const changes = Object.entries({ ...levels, ...had }).flatMap(([field, value]) => [
+    '--set',
+    `${field}=${value}`,
+  ]);
   const command = clusterCommand(flags, 'bucket', 'update', name, ...changes);
   return `bucket ${name} already exists and keeps its current settings. To apply the settings from the backup: ${command}`;
 }

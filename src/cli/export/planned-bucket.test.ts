@@ -20,3 +20,29 @@ test('keeps the settings of an existing bucket and reports those that differ fro
   const { exists, had } = planBucket(saved, 'carts', { ...twoNodes, buckets: [present] });
   expect([exists, had]).toEqual([true, { write_level: 'two' }]);
 });
+
+const inRegions = (...regions: readonly string[]) => ({
+  members: regions.map((region) => ({ region })),
+  buckets: [{ name: 'default', copies: { [regions.at(-1) as string]: 1 } }],
+});
+const spread = { name: 'locks', replication: 5, copies: { ap: 1, eu: 2, us: 2 }, leader_region: 'eu' };
+
+test.each([
+  [
+    'the same regions',
+    inRegions('ap', 'eu', 'eu', 'us', 'us'),
+    { replication: 5, copies: spread.copies, leader_region: 'eu' },
+  ],
+  ['some of them', inRegions('us', 'sa', 'sa'), { replication: 1, copies: { us: 1 } }],
+  ['other regions', inRegions('af', 'sa', 'sa'), { replication: 2, copies: { sa: 2 } }],
+  ['no regions', { members: [{}, {}, {}, {}, {}], buckets: [] }, { replication: 3 }],
+])('restores a bucket with regions into a cluster with %s', (where, cluster, settings) => {
+  const planned = planBucket(spread, 'locks', cluster);
+  expect(planned.settings).toEqual(settings);
+  expect(planned.had['copies']).toBe(where === 'the same regions' ? undefined : 'ap=1,eu=2,us=2');
+});
+
+test('restores a bucket without regions into a single region', () => {
+  const { settings, had } = planBucket(saved, 'carts', inRegions('eu', 'us', 'us', 'us'));
+  expect([settings['copies'], had]).toEqual([{ us: 3 }, {}]);
+});

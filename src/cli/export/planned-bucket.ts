@@ -1,10 +1,11 @@
 /** Decides whether a restore has to create a bucket, and with which settings. */
 
+import { type RegionCopies, regionCopiesText, replicationOf } from '../../core/layout/regions.ts';
 import type { BucketSettings } from './backup-folder.ts';
 
 /** The parts of `kindred cluster export` that a restore needs. */
 export interface ClusterConfiguration {
-  readonly members: readonly object[];
+  readonly members: readonly { readonly region?: string }[];
   readonly buckets: readonly BucketSettings[];
 }
 
@@ -24,24 +25,65 @@ const responsesOf: Readonly<Record<string, number>> = { two: 2, three: 3 };
 export function planBucket(
   { name: _, ...saved }: BucketSettings,
   name: string,
-  { members, buckets }: ClusterConfiguration,
+  cluster: ClusterConfiguration,
 ): PlannedBucket {
-  const settings = fittingSettings(saved, members.length);
-  const present = buckets.find((one) => one.name === name);
+  const settings = fittingSettings(saved, cluster);
+  const present = cluster.buckets.find((one) => one.name === name);
   const [before, now] = present === undefined ? [saved, settings] : [settings, present];
-  const others = Object.entries(before).filter(([field, value]) => now[field] !== value);
-  const had = Object.fromEntries(others.map(([field, value]) => [field, String(value)]));
+  const others = Object.entries(before).filter(([field, value]) => textOf(now[field]) !== textOf(value));
+  const had = Object.fromEntries(others.map(([field, value]) => [field, textOf(value)]));
   return { name, exists: present !== undefined, settings, had };
 }
 
-/** Caps the replication factor at the number of nodes, and the consistency levels at the replication factor. */
+/** Returns a setting's value as `--set` accepts it. Only `copies` is an object. */
+export function textOf(value: unknown): string {
+  return typeof value === 'object' && value !== null
+    ? regionCopiesText(value as RegionCopies)
+    : String(value);
+}
+
+/** Caps the copies at what the cluster can hold, and the consistency levels at the number of copies. */
 function fittingSettings(
-  saved: Readonly<Record<string, unknown>>,
-  nodes: number,
+  { copies: savedCopies, leader_region: leader, ...saved }: Readonly<Record<string, unknown>>,
+  cluster: ClusterConfiguration,
 ): Readonly<Record<string, unknown>> {
-  const replication = Math.min(Number(saved['replication'] ?? nodes), nodes);
+  const { members } = cluster;
+  const counts = (savedCopies ?? {}) as RegionCopies;
+  const total = Number(saved['replication'] ?? members.length);
+  // Copies that were spread over several regions would be excessive in one.
+  const inOne = savedCopies === undefined ? total : Math.min(total, Math.max(3, ...Object.values(counts)));
+  const { replication, copies } =
+    members[0]?.region === undefined
+      ? { replication: Math.min(inOne, members.length), copies: undefined }
+      : replicationOf(fittingCopies(counts, inOne, cluster));
   const levels = (['read_level', 'write_level'] as const).filter(
     (field) => (responsesOf[String(saved[field])] ?? 0) > replication,
   );
-  return { ...saved, replication, ...Object.fromEntries(levels.map((field) => [field, 'all'])) };
+  return {
+    ...saved,
+    replication,
+    ...(copies !== undefined && { copies }),
+    ...(leader !== undefined && copies?.[String(leader)] !== undefined && { leader_region: leader }),
+    ...Object.fromEntries(levels.map((field) => [field, 'all'])),
+  };
+}
+
+/**
+ * Keeps the saved regions that the cluster has. If it has none of them, the bucket gets `inOne` copies in a single region, so that a
+ * restore never spreads data further than it must.
+ */
+function fittingCopies(
+  saved: RegionCopies,
+  inOne: number,
+  { members, buckets }: ClusterConfiguration,
+): RegionCopies {
+  const capped = (region: string, count: number): readonly [string, number] => [
+    region,
+    Math.min(count, members.filter((member) => member.region === region).length),
+  ];
+  const kept = Object.entries(saved).map(([region, count]) => capped(region, count));
+  if (kept.some(([, count]) => count > 0)) return Object.fromEntries(kept);
+  const usual = Object.entries(buckets.find(({ name }) => name === 'default')?.['copies'] as RegionCopies);
+  const [region = ''] = usual.sort(([, a], [, b]) => b - a)[0] ?? [];
+  return Object.fromEntries([capped(region, inOne)]);
 }

@@ -1,7 +1,9 @@
 /** The output of `kindred cluster`: plans, members and progress. */
 
 import { grouped } from '../../core/coordinator/failure.ts';
+import { regionCopiesText } from '../../core/layout/regions.ts';
 import {
+  type BucketCopies,
   type ChangePlan,
   ChangeStep,
   type ClusterChange,
@@ -16,6 +18,7 @@ import {
 } from '../../gen/kindred/v1/cluster.ts';
 import { roundBytesText } from './bytes-text.ts';
 import { formatDurationMs } from './duration-text.ts';
+import { regionLossText } from './region-loss-text.ts';
 import { clusterCommand, type RepeatedFlags } from './suggested-command.ts';
 import { plainTable } from './table.ts';
 import { isUnderWay } from './watch-change.ts';
@@ -25,7 +28,16 @@ const connectedWithinMs = 5_000;
 
 export function planJson(plan: ChangePlan): object {
   const { id, mapNumber, copiesMoved, copies, members, notes } = plan;
-  return { id, mapNumber, copiesMoved, copies, members, notes };
+  const { buckets, regionLosses } = plan;
+  return {
+    id,
+    mapNumber,
+    copiesMoved,
+    copies,
+    members,
+    notes,
+    ...(regionLosses.length > 0 && { buckets, regionLosses }),
+  };
 }
 
 export function planText(plan: ChangePlan, columns: number): string {
@@ -39,8 +51,23 @@ export function planText(plan: ChangePlan, columns: number): string {
   return [
     `plan ${id}, for map version ${mapNumber}: moves ${grouped(copiesMoved)} of ${grouped(copies)} partition replicas\n`,
     plainTable(['node', 'replicas now', 'after', 'to receive'], rows, columns),
+    ...(plan.regionLosses.length > 0 ? plan.buckets.map(copiesChangeText) : []),
+    regionLossText(plan.regionLosses),
     ...notes.map((note) => `! ${note}\n`),
   ].join('');
+}
+
+function copiesChangeText({
+  name,
+  copiesBefore,
+  copiesAfter,
+  regionsBefore,
+  regionsAfter,
+}: BucketCopies): string {
+  if (regionsBefore === undefined || regionsAfter === undefined)
+    return `bucket ${name}: changing the replication factor from ${copiesBefore} to ${copiesAfter}\n`;
+  const [before, after] = [regionsBefore, regionsAfter].map(({ regions }) => regionCopiesText(regions));
+  return `bucket ${name}: changing the ${before === after ? 'leader region' : `copies from ${before} to ${after}`}\n`;
 }
 
 export function recoveredText(recovered: RecoverClusterResponse): string {
@@ -68,7 +95,7 @@ export function recoveredText(recovered: RecoverClusterResponse): string {
 
 /** `liveness` maps member IDs to their states, if the command has fetched them. */
 export function clusterStatusJson(status: ClusterStatus, liveness?: ReadonlyMap<string, string>): object {
-  const { clusterId, mapNumber, members, change, waitsFor, droppedBuckets } = status;
+  const { clusterId, mapNumber, members, change, waitsFor, droppedBuckets, regionLosses } = status;
   return {
     clusterId,
     mapNumber,
@@ -90,6 +117,7 @@ export function clusterStatusJson(status: ClusterStatus, liveness?: ReadonlyMap<
           },
     waitsFor,
     droppedBuckets,
+    ...(regionLosses.length > 0 && { regionLosses }),
   };
 }
 
@@ -100,10 +128,12 @@ export function clusterStatusText(
   columns: number,
 ): string {
   const isSilent = ({ id }: ClusterMember): boolean => (liveness.get(id) ?? 'up') !== 'up';
+  const hasRegions = status.members.some(({ region }) => region !== undefined);
   const rows = status.members.map((member) => [
     member.id,
     isSilent(member) ? `${stateText(member)}, ${liveness.get(member.id)}` : stateText(member),
     member.address,
+    ...(hasRegions ? [member.region ?? '-'] : []),
     member.zone,
     String(member.weight),
     `${(member.ownedFraction * 100).toFixed(1)}%`,
@@ -112,15 +142,17 @@ export function clusterStatusText(
   const waiting = status.members.filter(({ state }) => state === MemberState.MEMBER_STATE_WAITING);
   return [
     `cluster ${status.clusterId}, ${isUnderWay(status) ? progressText(status) : endText(status)}\n`,
-    ...(status.change?.buckets ?? []).map(
-      ({ name, copiesBefore, copiesAfter }) =>
-        `bucket ${name}: changing the replication factor from ${copiesBefore} to ${copiesAfter}\n`,
-    ),
+    ...(status.change?.buckets ?? []).map(copiesChangeText),
     ...status.droppedBuckets.map(
       (name) =>
         `bucket ${name} was deleted: you can reuse the name after all members have removed its keys\n`,
     ),
-    plainTable(['node', 'state', 'address', 'zone', 'weight', 'owns', 'moved'], rows, columns),
+    plainTable(
+      ['node', 'state', 'address', ...(hasRegions ? ['region'] : []), 'zone', 'weight', 'owns', 'moved'],
+      rows,
+      columns,
+    ),
+    regionLossText(status.regionLosses),
     ...waiting.map(
       ({ id }) =>
         `${id} is waiting to join. To add it: ${clusterCommand(flags, 'cluster', 'plan', '--add', id)}\n`,

@@ -43,7 +43,7 @@ export function addServerOptions(command: Command): Command {
     .addOption(
       new Option(
         '-m, --member <member>',
-        'a member, as id@host[:client[:peer[:http]]][/zone][*weight]; repeat for each member, including this node',
+        'a member, as [region/]id@host[:client[:peer[:http]]][/zone][*weight]; repeat for each member, including this node',
       )
         .argParser(collect)
         .default([], 'this node alone'),

@@ -6,10 +6,13 @@
 
 import { grouped } from '../coordinator/failure.ts';
 import type { Bucket } from '../layout/bucket.ts';
+import { classForNewBucket, lastClassOf } from '../layout/region-classes.ts';
+import { regionCopiesText, replicationText } from '../layout/regions.ts';
 import { hasSameOwners } from '../layout/same-owners.ts';
 import { ballotBound } from '../linearizable/revision-floor.ts';
 import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
-import type { Arrangement, ClusterMap } from './cluster-map.ts';
+import { type Arrangement, type ClusterMap, hasRegions, targetOf } from './cluster-map.ts';
+import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } from './region-copies.ts';
 
 export type BucketChange =
   | { readonly kind: 'changed'; readonly map: MapDraft }
@@ -23,7 +26,7 @@ interface BucketRejection {
   readonly reason: string;
 }
 
-export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy'>>;
+export type BucketSettings = Partial<Omit<Bucket, 'name' | 'conflictPolicy' | 'ownerClass'>>;
 
 /** The maximum number of buckets, including `default`. */
 const bucketsMax = 1_000;
@@ -41,39 +44,49 @@ export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
     const reason = `the cluster has ${grouped(count)} buckets, and the limit is ${grouped(bucketsMax)}. Delete a bucket first`;
     return rejected('state', reason);
   }
-  const members = Math.min(...arrangementsOf(map).map((arrangement) => arrangement.members.length));
-  const problem = copiesProblem(bucket.replication, members);
+  const problem = newBucketProblem(map, bucket);
   if (problem !== undefined) return rejected('state', problem);
-  return withBuckets(map, (buckets) => [...buckets, bucket].sort((a, b) => (a.name < b.name ? -1 : 1)));
+  const lists = arrangementsOf(map).map(({ buckets }) => buckets);
+  const added = hasRegions(map)
+    ? {
+        ...bucket,
+        ownerClass: classForNewBucket(bucket, lists, lastClassOf(map.present.buckets, map.lastClass)),
+      }
+    : bucket;
+  return withBuckets(map, (buckets) => [...buckets, added].sort((a, b) => (a.name < b.name ? -1 : 1)));
+}
+
+/** A new bucket is added to both arrangements of a change, so both must be able to hold its copies. */
+function newBucketProblem(map: ClusterMap, bucket: Bucket): string | undefined {
+  const arrangements = arrangementsOf(map);
+  if (hasRegions(map) !== (bucket.copies !== undefined))
+    return "the bucket's settings do not match the cluster's regions, which may have just been named; try again";
+  if (bucket.copies === undefined)
+    return copiesProblem(bucket.replication, Math.min(...arrangements.map(({ members }) => members.length)));
+  const problem = regionCopiesProblem(bucket, targetOf(map).members);
+  if (problem !== undefined || arrangements.every(({ members }) => !regionCopiesProblem(bucket, members)))
+    return problem;
+  return `the copies ${regionCopiesText(bucket.copies)} need members that are still being added; try again when "cluster status" shows no change in progress`;
 }
 
 /** Returns true if the map has a bucket with this name and exactly these settings. */
 export function hasBucket(map: ClusterMap, bucket: Bucket): boolean {
-  const textOf = (each: Bucket): string => JSON.stringify(each, Object.keys(each).sort());
+  const textOf = ({ ownerClass: _, ...each }: Bucket): string =>
+    JSON.stringify({ ...each, copies: replicationText(each) }, [...Object.keys(each), 'copies'].sort());
   return map.present.buckets.some((each) => each.name === bucket.name && textOf(each) === textOf(bucket));
 }
 
-export function changeBucket(
-  map: ClusterMap,
-  name: string,
-  { replication, ...settings }: BucketSettings,
-): BucketChange {
+export function changeBucket(map: ClusterMap, name: string, wanted: BucketSettings): BucketChange {
+  const { replication: _, copies: __, leaderRegion: ___, ...settings } = wanted;
   const { present, change } = map;
-  // The arrangement that the cluster is moving to.
-  const next = change === undefined || change.step === 'tidy' ? present : change.other;
+  const next = targetOf(map);
   const bucket = next.buckets.find((each) => each.name === name);
   if (bucket === undefined) return rejected('request', `bucket ${name} does not exist`);
   const withSettings = (buckets: readonly Bucket[]): readonly Bucket[] =>
     buckets.map((each) => (each.name === name ? { ...each, ...settings } : each));
-  if (
-    replication !== undefined &&
-    replication !== bucket.replication &&
-    bucket.conflictPolicy === 'linearizable'
-  ) {
-    const reason = `bucket ${name} is linearizable, so its replication factor of ${bucket.replication} cannot be changed; create another bucket instead`;
-    return rejected('request', reason);
-  }
-  if (replication === undefined || replication === bucket.replication) {
+  const placed = hasRegions(map) ? placedInRegions(bucket, wanted) : placedByFactor(bucket, wanted);
+  if (typeof placed === 'string') return rejected('request', placed);
+  if (replicationText(placed) === replicationText(bucket)) {
     const isSame = JSON.stringify(bucket) === JSON.stringify({ ...bucket, ...settings });
     return isSame ? { kind: 'unchanged' } : withBuckets(map, withSettings);
   }
@@ -82,17 +95,51 @@ export function changeBucket(
       'a membership change is finishing; try again when "cluster status" shows no change in progress';
     return rejected('state', reason);
   }
-  const problem = copiesProblem(replication, next.members.length);
+  const problem = hasRegions(map)
+    ? regionCopiesProblem({ ...placed, ...settings }, next.members)
+    : copiesProblem(placed.replication, next.members.length);
   if (problem !== undefined) return rejected('state', problem);
   const other = {
     ...next,
-    buckets: withSettings(next.buckets).map((each) => (each.name === name ? { ...each, replication } : each)),
+    buckets: withSettings(next.buckets.map((each) => (each === bucket ? placed : each))),
   };
   if (hasSameOwners({ present, change: undefined }, { present: other, change: undefined })) {
     return rejected('state', 'this would undo the change in progress; abort that change instead');
   }
-  const changed = { ...map, present: { ...present, buckets: withSettings(present.buckets) } };
-  return { kind: 'changed', map: beginChange(changed, other, { nodes: [], stores: [] }) };
+  const both = { present: { ...present, buckets: withSettings(present.buckets) }, next: other };
+  const split = hasRegions(map) ? withSplitClasses(map, both.present, both.next) : both;
+  if (typeof split === 'string') return rejected('request', split);
+  const changed = { ...map, present: split.present };
+  return { kind: 'changed', map: beginChange(changed, split.next, { nodes: [], stores: [] }) };
+}
+
+/** Returns the bucket with the wanted replication factor, or an error message. */
+function placedByFactor(bucket: Bucket, wanted: BucketSettings): Bucket | string {
+  const { replication = bucket.replication } = wanted;
+  if ((wanted.copies ?? wanted.leaderRegion) !== undefined)
+    return 'the cluster has no regions; name its region first, or set the replication factor instead';
+  if (replication !== bucket.replication && bucket.conflictPolicy === 'linearizable')
+    return `bucket ${bucket.name} is linearizable, so its replication factor of ${bucket.replication} cannot be changed; create another bucket instead`;
+  return { ...bucket, replication };
+}
+
+/** Returns the bucket with the wanted copies and leader region, or an error message. */
+function placedInRegions(bucket: Bucket, wanted: BucketSettings): Bucket | string {
+  const { name, copies: before = {} } = bucket;
+  const { replication = bucket.replication } = wanted;
+  const [region = '', second] = Object.keys(before);
+  if (wanted.copies === undefined && second !== undefined && replication !== bucket.replication)
+    return `bucket ${name} has copies in several regions (${regionCopiesText(before)}); set copies instead of replication`;
+  const placed = withCopies(
+    bucket,
+    wanted.copies ?? (second === undefined ? { [region]: replication } : before),
+  );
+  if (
+    gainsSecondRegion(bucket, placed) &&
+    (wanted.readLevel === undefined || wanted.writeLevel === undefined)
+  )
+    return `choose the default level of bucket ${name}, which would span regions: add --level local-quorum or --level quorum, or set read_level and write_level`;
+  return 'leaderRegion' in wanted ? { ...placed, leaderRegion: wanted.leaderRegion } : placed;
 }
 
 /** Deletes a bucket immediately. Its name stays reserved until all members have dropped its data (`deleted-buckets.ts`). */

@@ -49,10 +49,12 @@ export function mustCompare(
   step: ChangeStep,
   ownerClass: OwnerClass,
   changed: ChangedPartition,
+  hasRegions = false,
 ): boolean {
   // When a bucket's replication factor changes, its Merkle trees must be rebuilt from disk. Running anti-entropy during the copy
-  // phase ensures that the trees are ready before the joint phase.
-  const hasNewTrees = step === 'copy' && ownerClass > copiesMax;
+  // phase ensures that the trees are ready before the joint phase. With regions, the number doesn't tell, and any class may have
+  // been split.
+  const hasNewTrees = step === 'copy' && (hasRegions || ownerClass > copiesMax);
   return step === 'both' || hasNewTrees ? changed.other.includes(self) : isOnlyInOther(self, changed);
 }
 

@@ -5,13 +5,22 @@
 
 import type { NodeId } from '../identity.ts';
 import { layoutProblems, ringNameOf, weightMax, weightMin, zoneLengthMax } from '../layout/layout.ts';
-import { Placement } from '../layout/placement.ts';
 import { hasSameOwners } from '../layout/same-owners.ts';
 import type { Hash64 } from '../layout/token.ts';
-import { type Arrangement, type ClusterMap, type MapMember, membersOf } from './cluster-map.ts';
+import { beginChange, followedBy, type MapDraft } from './change-steps.ts';
+import { type Arrangement, type ClusterMap, hasRegions, type MapMember, membersOf } from './cluster-map.ts';
 import { copiesLeft } from './copies-left.ts';
+import { PlanRejected, type PlanRejection } from './plan-rejected.ts';
+import { movesTo, type PlannedMoves, replicationPairs } from './planned-moves.ts';
+import {
+  checkRegionOf,
+  checkRegionRequest,
+  namedArrangement,
+  planRegions,
+  type RegionRequest,
+} from './region-plan.ts';
 
-export interface ChangeRequest {
+export interface ChangeRequest extends RegionRequest {
   readonly add?: readonly MapMember[];
   readonly remove?: readonly NodeId[];
   /** Pairs of a member and its replacement. The replacement inherits the member's ring name, weight and partitions. */
@@ -22,86 +31,115 @@ export interface ChangeRequest {
   readonly lost?: readonly NodeId[];
 }
 
-export type PlannedChange =
-  /** `reason` is a human-readable sentence that explains the problem and the remedy. */
-  | { readonly kind: 'refused'; readonly cause: 'request' | 'state'; readonly reason: string }
-  | {
-      readonly kind: 'planned';
-      readonly next: Arrangement;
-      readonly moves: PlannedMoves;
-      /** Warnings that the operator should read before applying the plan. */
-      readonly notes: readonly string[];
-    };
+export type PlannedChange = PlanRejection | Plan;
 
-/** The data movement for buckets with the default replication factor. */
-export interface PlannedMoves {
-  /** The number of partition copies that move to another node. */
-  readonly copies: number;
-  /** The total number of partition copies. */
-  readonly of: number;
-  /** One entry per member, including joining and leaving ones, sorted by ID. */
-  readonly members: readonly PlannedMove[];
+export interface Plan {
+  readonly kind: 'planned';
+  /** The present arrangement as the plan leaves it. With regions, its buckets may have new classes and default levels. */
+  readonly present: Arrangement;
+  readonly next: Arrangement;
+  readonly moves: PlannedMoves;
+  /** Warnings that the operator should read before applying the plan. */
+  readonly notes: readonly string[];
 }
 
-/** The partition counts of one member. */
-export interface PlannedMove {
-  readonly node: NodeId;
-  readonly before: number;
-  readonly after: number;
-  /** The number of partitions that the member must copy. */
-  readonly gains: number;
-}
-
-class Rejected extends Error {
-  readonly refusal: Extract<PlannedChange, { readonly kind: 'refused' }>;
-  constructor(reason: string, cause: 'request' | 'state' = 'request') {
-    super(reason);
-    this.refusal = { kind: 'refused', cause, reason };
-  }
+/** Returns the map that starts a plan. Naming a region moves nothing, so that map also completes the plan. */
+export function startPlan(
+  map: ClusterMap,
+  { nameRegion }: ChangeRequest,
+  { present, next }: Plan,
+  lost: Parameters<typeof beginChange>[2],
+): MapDraft {
+  if (nameRegion !== undefined) return { ...followedBy(map, { present: next }), firstRegion: nameRegion };
+  return beginChange({ ...map, present: { ...map.present, buckets: present.buckets } }, next, lost);
 }
 
 export function planChange(map: ClusterMap, request: ChangeRequest, hash: Hash64): PlannedChange {
   try {
-    return planned(map, request, hash);
+    return request.nameRegion === undefined ? planned(map, request, hash) : named(map, request, hash);
   } catch (error) {
-    if (error instanceof Rejected) return error.refusal;
+    if (error instanceof PlanRejected) return error.refusal;
     throw error;
   }
 }
 
-function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): PlannedChange {
+function named(map: ClusterMap, { nameRegion = '', ...others }: ChangeRequest, hash: Hash64): Plan {
+  if (Object.values(others).some((part) => Object.keys(part).length > 0))
+    throw new PlanRejected('--name-region cannot be combined with other changes; apply it first, by itself');
+  const next = namedArrangement(map, nameRegion);
+  return {
+    kind: 'planned',
+    present: map.present,
+    next,
+    moves: movesTo(map, next.members, replicationPairs(map.present, next), hash),
+    notes: [
+      `all members will be in the region ${nameRegion}, and no data will move`,
+      'you cannot rename the region afterward, or downgrade to a release without regions',
+    ],
+  };
+}
+
+function planned(map: ClusterMap, request: ChangeRequest, hash: Hash64): Plan {
   const { present, change } = map;
   if (change !== undefined && change.step !== 'copy') {
-    throw new Rejected(
+    throw new PlanRejected(
       'a membership change is finishing; plan the next one when "cluster status" shows no change in progress',
       'state',
     );
   }
   const base = change?.other ?? present;
+  checkRegionRequest(map, request);
   const members = membersAfter(map, base.members, request);
-  const next: Arrangement = { members, buckets: base.buckets };
+  const target: Arrangement = { members, buckets: base.buckets };
+  const regional = hasRegions(map) ? planRegions(map, target, request) : undefined;
+  const next = regional?.next ?? target;
   checkMembers(map, next);
   // A plan that only declares a member lost is not a no-op, because it may unblock the change in progress.
   const isOneLost = request.lost?.some((id) => change?.without?.includes(id) !== true) ?? false;
-  if (isSame(members, base.members) && !isOneLost) throw new Rejected('the plan would not change anything');
+  if (isSame(members, base.members) && hasSameCopies(next, base) && !isOneLost)
+    throw new PlanRejected('the plan would not change anything');
   if (isSame(members, present.members) && hasSameCopies(next, present)) {
-    throw new Rejected('this would undo the change in progress; abort that change instead', 'state');
+    throw new PlanRejected('this would undo the change in progress; abort that change instead', 'state');
   }
-  const moves = movesBetween(map, present.members, members, hash);
-  return { kind: 'planned', next, moves, notes: notesOn(map, next, { request, moves, hash }) };
+  const losses = lossNotes(map, request, hash);
+  if (regional !== undefined) {
+    const moves = movesTo(map, members, replicationPairs(present, next), hash);
+    const notes = [...regional.notes, ...losses, ...(moves.copies === 0 ? ['no data will move'] : [])];
+    return { kind: 'planned', ...regional, moves, notes };
+  }
+  const movesOf = (replication: number): PlannedMoves =>
+    movesTo(map, members, [[{ replication }, { replication }]], hash);
+  const moves = movesOf(map.replication);
+  const isThin = map.replication < 3 && members.length > map.replication;
+  const notes = [
+    ...(isThin
+      ? [`each key will still have ${copiesText(map.replication)}, regardless of the number of members`]
+      : []),
+    ...losses,
+    ...(moves.copies === 0 ? [otherMovesNote(map, next, movesOf)] : []),
+  ];
+  return { kind: 'planned', present, next, moves, notes };
 }
 
 /** Returns the members of the next arrangement, sorted by ID. */
 function membersAfter(
   map: ClusterMap,
   before: readonly MapMember[],
-  { add = [], remove = [], replace = [], weights = {}, zones = {}, lost = [] }: ChangeRequest,
+  {
+    add = [],
+    remove = [],
+    replace = [],
+    weights = {},
+    zones = {},
+    lost = [],
+    removeRegions = [],
+  }: ChangeRequest,
 ): readonly MapMember[] {
   const members = new Map<string, MapMember>(before.map((member) => [member.id, member]));
   const take = (id: string): MapMember => {
     const member = members.get(id);
     if (member === undefined)
-      throw new Rejected(`${id} is not a member; the members are ${[...members.keys()].join(', ')}`);
+      throw new PlanRejected(`${id} is not a member; the members are ${[...members.keys()].join(', ')}`);
     return member;
   };
   const leaving = new Set<string>();
@@ -112,34 +150,41 @@ function membersAfter(
     return member;
   };
   const known = new Set<string>(membersOf(map).map(({ id }) => id));
-  const join = (member: MapMember): void => {
-    if (known.has(member.id)) throw new Rejected(whyTaken(map, member.id));
+  const isRemoved = ({ region }: MapMember): boolean => removeRegions.some((each) => each === region);
+  const join = (member: MapMember, replaced?: MapMember): void => {
+    if (known.has(member.id)) throw new PlanRejected(whyTaken(map, member.id));
+    checkRegionOf(map, member, replaced);
+    if (isRemoved(member))
+      throw new PlanRejected(`${member.id} is in ${member.region}, which the plan removes`);
     known.add(member.id);
     members.set(member.id, member);
   };
   for (const id of remove) leave(id);
   for (const [id, by] of replace) {
     const former = leave(id);
-    join({ ...by, weight: former.weight, ringName: ringNameOf(former) });
+    join({ ...by, weight: former.weight, ringName: ringNameOf(former) }, former);
   }
+  for (const member of [...members.values()]) if (isRemoved(member)) leave(member.id);
   for (const member of add) join(withFreeRingName(member, members.values()));
   for (const [id, weight] of Object.entries(weights)) {
     // The negated form also rejects NaN.
     if (!(weight >= weightMin && weight <= weightMax)) {
-      throw new Rejected(`the weight of ${id} must be between ${weightMin} and ${weightMax}, not ${weight}`);
+      throw new PlanRejected(
+        `the weight of ${id} must be between ${weightMin} and ${weightMax}, not ${weight}`,
+      );
     }
     members.set(id, { ...take(id), weight });
   }
   for (const [id, zone] of Object.entries(zones)) {
     if (zone.length < 1 || zone.length > zoneLengthMax) {
-      throw new Rejected(`the zone of ${id} must be 1 to ${zoneLengthMax} characters long`);
+      throw new PlanRejected(`the zone of ${id} must be 1 to ${zoneLengthMax} characters long`);
     }
     members.set(id, { ...take(id), zone });
   }
   for (const id of lost) {
     if (leaving.has(id) || (known.has(id) && !members.has(id))) continue;
     take(id);
-    throw new Rejected(
+    throw new PlanRejected(
       `${id} cannot be declared lost while it remains a member; remove or replace it in the same plan`,
     );
   }
@@ -167,22 +212,24 @@ function withFreeRingName(member: MapMember, others: Iterable<MapMember>): MapMe
 }
 
 function checkMembers(map: ClusterMap, { members, buckets }: Arrangement): void {
-  const copies = Math.max(map.replication, ...buckets.map(({ replication }) => replication));
+  // With regions, every bucket has its own copies, so the default replication factor has no effect.
+  const replication = hasRegions(map) ? 1 : map.replication;
+  const copies = Math.max(replication, ...buckets.map(({ replication }) => replication));
   if (members.length < copies) {
     const bucket = buckets.find(({ replication }) => replication === copies)?.name;
     const of = bucket === undefined ? '' : ` of bucket ${bucket}`;
-    throw new Rejected(
+    throw new PlanRejected(
       `${members.length} ${members.length === 1 ? 'member' : 'members'} cannot hold the ${copies} copies${of}; add other nodes in the same plan, or lower the replication factor first`,
     );
   }
-  const { partitions, replication } = map;
+  const { partitions } = map;
   const [problem] = layoutProblems({ version: map.number + 1, members, replication, partitions });
-  if (problem !== undefined) throw new Rejected(problem.text);
+  if (problem !== undefined) throw new PlanRejected(problem.text);
   const byAddress = new Map<string, string>();
   for (const { id, host, peerPort } of members) {
     const address = `${host}:${peerPort}`;
     const other = byAddress.get(address);
-    if (other !== undefined) throw new Rejected(`${other} and ${id} have the same address, ${address}`);
+    if (other !== undefined) throw new PlanRejected(`${other} and ${id} have the same address, ${address}`);
     byAddress.set(address, id);
   }
 }
@@ -205,73 +252,38 @@ function isSame(some: readonly MapMember[], others: readonly MapMember[]): boole
   return textOf(some) === textOf(others);
 }
 
-function placementOf(
-  { partitions }: ClusterMap,
-  members: readonly MapMember[],
-  replication: number,
-  hash: Hash64,
-): Placement {
-  return new Placement({ version: 1, members, replication, partitions }, replication, hash);
-}
-
-function movesBetween(
+function lossNotes(
   map: ClusterMap,
-  before: readonly MapMember[],
-  after: readonly MapMember[],
+  { lost = [], removeRegions }: ChangeRequest,
   hash: Hash64,
-  replication: number = map.replication,
-): PlannedMoves {
-  const { partitions } = map;
-  const [former, later] = [before, after].map((members) => placementOf(map, members, replication, hash)) as [
-    Placement,
-    Placement,
-  ];
-  const nodes = [...new Set([...before, ...after].map(({ id }) => id))].sort();
-  const members = nodes.map((node): PlannedMove => {
-    const owned = new Set(former.ownedPartitions(node));
-    const next = later.ownedPartitions(node);
-    const gains = next.filter((partition) => !owned.has(partition)).length;
-    return { node, before: owned.size, after: next.length, gains };
-  });
-  const copies = members.reduce((sum, { gains }) => sum + gains, 0);
-  return { copies, of: partitions * replication, members };
-}
-
-function notesOn(
-  map: ClusterMap,
-  { members, buckets }: Arrangement,
-  {
-    request: { lost = [] },
-    moves,
-    hash,
-  }: { readonly request: ChangeRequest; readonly moves: PlannedMoves; readonly hash: Hash64 },
 ): readonly string[] {
-  const notes: string[] = [];
-  const { present, partitions } = map;
-  if (map.replication < 3 && members.length > map.replication)
+  if (lost.length === 0) return [];
+  const which =
+    removeRegions === undefined
+      ? 'those at ONE or ANY, and buffered writes'
+      : 'those that had not reached another region yet';
+  const notes = [`writes stored only on ${lost.join(' and ')} will be lost: ${which}`];
+  const left = copiesLeft(map, lost, hash);
+  if (left.none > 0) {
+    const of = `${left.none} of ${map.partitions} partitions`;
     notes.push(
-      `each key will still have ${copiesText(map.replication)}, regardless of the number of members`,
+      `no other node has a copy of ${of} in buckets with ${copiesText(left.copies)}; their keys will be lost`,
     );
-  if (lost.length > 0) {
-    notes.push(
-      `writes stored only on ${lost.join(' and ')} will be lost: those at ONE or ANY, and buffered writes`,
-    );
-    const left = copiesLeft({ partitions, present }, lost, hash);
-    if (left.none > 0) {
-      const of = `${left.none} of ${partitions} partitions`;
-      notes.push(
-        `no other node has a copy of ${of} in buckets with ${copiesText(left.copies)}; their keys will be lost`,
-      );
-    }
-  }
-  if (moves.copies === 0) {
-    const others = [...new Set(buckets.map(({ replication }) => replication))]
-      .filter((replication) => replication !== map.replication)
-      .filter((replication) => movesBetween(map, present.members, members, hash, replication).copies > 0);
-    if (others.length === 0) notes.push('no data will move');
-    else notes.push(`only keys in buckets with ${others.map(copiesText).join(' or ')} will move`);
   }
   return notes;
+}
+
+/** Says what moves if no keys with the default replication factor do. */
+function otherMovesNote(
+  map: ClusterMap,
+  { buckets }: Arrangement,
+  movesOf: (replication: number) => PlannedMoves,
+): string {
+  const others = [...new Set(buckets.map(({ replication }) => replication))].filter(
+    (replication) => replication !== map.replication && movesOf(replication).copies > 0,
+  );
+  if (others.length === 0) return 'no data will move';
+  return `only keys in buckets with ${others.map(copiesText).join(' or ')} will move`;
 }
 
 function copiesText(copies: number): string {

@@ -10,7 +10,13 @@
 import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
 import { lastClassOf } from '../layout/region-classes.ts';
-import { type Arrangement, type ClusterMap, type LayoutChange, membersOf } from './cluster-map.ts';
+import {
+  type Arrangement,
+  type ClusterMap,
+  hasRegions,
+  type LayoutChange,
+  membersOf,
+} from './cluster-map.ts';
 import { settledAfter } from './settled-stores.ts';
 
 /** A map whose voters have not yet been chosen by `chooseVoters`. */
@@ -148,8 +154,7 @@ export function followedBy(
     >
   >,
 ): MapDraft {
-  const hasRegions = map.present.members[0]?.region !== undefined;
-  const classes = hasRegions && { lastClass: lastClassOf(map.present.buckets, map.lastClass) };
+  const classes = hasRegions(map) && { lastClass: lastClassOf(map.present.buckets, map.lastClass) };
   return { ...map, ...parts, ...classes, number: map.number + 1 };
 }
 
@@ -158,7 +163,7 @@ function usualCopies({ replication, present }: ClusterMap, next: Arrangement): n
   const copiesIn = ({ buckets }: Arrangement): number | undefined =>
     buckets.find(({ name }) => name === 'default')?.replication;
   const copies = copiesIn(next);
-  return copies === copiesIn(present) ? replication : (copies ?? replication);
+  return copies === copiesIn(present) && !hasRegions({ present }) ? replication : (copies ?? replication);
 }
 
 export function lostWith({ lost }: ClusterMap, stores: readonly number[]): readonly number[] {

@@ -93,8 +93,19 @@ export interface ClusterMap {
   readonly roundsFrom?: number;
   /** The highest owner class of any earlier map (`region-classes.ts`). Absent if the cluster has no regions. */
   readonly lastClass?: number;
+  /** The name that was given to the region of a cluster that was founded without regions. See `firstRegionOf`. */
+  readonly firstRegion?: string;
   /** The access control policy. If it is absent, access is unrestricted. */
   readonly access?: AccessPolicy;
+}
+
+export function hasRegions({ present }: Pick<ClusterMap, 'present'>): boolean {
+  return present.members[0]?.region !== undefined;
+}
+
+/** Returns the arrangement that the cluster is moving to, or the present one if no change is in progress. */
+export function targetOf({ present, change }: Pick<ClusterMap, 'present' | 'change'>): Arrangement {
+  return change === undefined || change.step === 'tidy' ? present : change.other;
 }
 
 /** Returns all members, including joining and leaving ones, sorted by ID. */

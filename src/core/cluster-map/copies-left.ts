@@ -1,9 +1,13 @@
 import type { NodeId, PartitionId } from '../identity.ts';
 import { Placement } from '../layout/placement.ts';
+import { replicationText } from '../layout/regions.ts';
 import type { Hash64 } from '../layout/token.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
-/** The copies that survive the loss of some members, for the buckets with the lowest replication factor. */
+/**
+ * The copies that survive the loss of some members, for the buckets with the lowest replication factor or, with regions, for the
+ * buckets that are hit hardest.
+ */
 export interface CopiesLeft {
   /** The replication factor. */
   readonly copies: number;
@@ -19,14 +23,22 @@ export function copiesLeft(
   lost: readonly NodeId[],
   hash: Hash64,
 ): CopiesLeft {
-  const copies = Math.min(...buckets.map(({ replication }) => replication));
-  const layout = { version: 1, members, replication: copies, partitions };
-  const placement = new Placement(layout, copies, hash);
-  let [one, none] = [0, 0];
-  for (let id = 0; id < partitions; id++) {
-    const left = placement.homes(id as PartitionId).filter((node) => !lost.includes(node)).length;
-    if (left === 1) one++;
-    if (left === 0) none++;
-  }
-  return { copies, partitions, one, none };
+  const fewest = Math.min(...buckets.map(({ replication }) => replication));
+  const candidates = buckets.filter(
+    ({ copies, replication }) => copies !== undefined || replication === fewest,
+  );
+  const counts = [...new Map(candidates.map((each) => [replicationText(each), each])).values()].map(
+    (bucket) => {
+      const { replication } = bucket;
+      const placement = new Placement({ version: 1, members, replication, partitions }, bucket, hash);
+      let [one, none] = [0, 0];
+      for (let id = 0; id < partitions; id++) {
+        const left = placement.homes(id as PartitionId).filter((node) => !lost.includes(node)).length;
+        if (left === 1) one++;
+        if (left === 0) none++;
+      }
+      return { copies: replication, partitions, one, none };
+    },
+  );
+  return counts.sort((a, b) => b.none - a.none || b.one - a.one)[0] as CopiesLeft;
 }

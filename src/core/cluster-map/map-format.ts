@@ -5,15 +5,19 @@
  * - 3: a bucket's replication factor was changed, or a bucket was deleted.
  * - 6: a linearizable bucket exists or once existed, so the store has records and promises that earlier releases can't read.
  * - 7: the map has an access policy, which earlier releases would not enforce.
+ * - 10: the members have regions. Earlier releases would ignore them, and place keys on other replicas.
  */
 
 import { copiesMax, ownerClasses } from '../layout/owner-class.ts';
-import type { ClusterMap } from './cluster-map.ts';
+import { type ClusterMap, hasRegions } from './cluster-map.ts';
 import { hasLinearizableBuckets } from './voting-stores.ts';
+
+export const regionsFormat = 10;
 
 export function formatOfMap(
   map: Pick<ClusterMap, 'present' | 'change' | 'deleted' | 'voters' | 'access'>,
-): 2 | 3 | 6 | 7 {
+): 2 | 3 | 6 | 7 | 10 {
+  if (hasRegions(map)) return regionsFormat;
   if (map.access !== undefined) return 7;
   if (map.voters !== undefined || hasLinearizableBuckets(map)) return 6;
   const isCopied = [...ownerClasses(map).values()].some((ownerClass) => ownerClass > copiesMax);

@@ -54,3 +54,19 @@ export function undersizedRegion(
     }))
     .find((each) => each.members < each.copies);
 }
+
+/** Region names are the keys of `copies`. JavaScript would reorder keys that are numbers, and every object has a `constructor`. */
+export const regionNamePattern = /^(?!constructor$)[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/;
+export const regionNameRule = '1 to 63 of a-z, 0-9 and -, starting with a letter';
+
+/** The inverse of `regionCopiesText`. Returns `undefined` if the text has another form or repeats a region. */
+export function parseRegionCopies(text: string): RegionCopies | undefined {
+  const parts = text.split(',').map((part) => /^\s*([^=\s]+)=(\d{1,4})\s*$/.exec(part));
+  const copies = Object.fromEntries(parts.flatMap((part) => (part ? [[part[1], Number(part[2])]] : [])));
+  return Object.keys(copies).length === parts.length ? copies : undefined;
+}
+
+/** Returns the region of each partition's first replica, which leads the keys of a linearizable bucket. */
+export function leaderRegionOf({ copies = {}, leaderRegion }: Replication): string | undefined {
+  return leaderRegion ?? Object.keys(copies)[0];
+}

@@ -115,8 +115,12 @@ function changesBetween(before: Ownership, after: Ownership): readonly string[] 
       const hint = hasNewMember ? ` (its replacement must also have the ID ${id})` : '';
       changes.push(`member ${id} was removed${hint}`);
     } else {
+      const hint =
+        region === undefined ? ' (name the region with "kindred cluster plan --name-region" instead)' : '';
       if (now.region !== region)
-        changes.push(`members.${id}.region was ${region ?? 'not set'} and is ${now.region ?? 'not set'}`);
+        changes.push(
+          `members.${id}.region was ${region ?? 'not set'} and is ${now.region ?? 'not set'}${hint}`,
+        );
       if (now.zone !== zone) changes.push(`members.${id}.zone was ${zone} and is ${now.zone}`);
       if (now.weight !== weight) changes.push(`members.${id}.weight was ${weight} and is ${now.weight}`);
     }

@@ -13,9 +13,11 @@
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
 import type { BucketSettings } from '../../core/cluster-map/change-bucket.ts';
-import type { PlannedMoves } from '../../core/cluster-map/change-plan.ts';
-import type { ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
+import type { Arrangement, ClusterMap, MapMember } from '../../core/cluster-map/cluster-map.ts';
 import type { CopiesLeft } from '../../core/cluster-map/copies-left.ts';
+import type { PlannedMoves } from '../../core/cluster-map/planned-moves.ts';
+import type { RegionLoss } from '../../core/cluster-map/region-loss.ts';
+import type { RegionRequest } from '../../core/cluster-map/region-plan.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
@@ -51,7 +53,7 @@ export interface Administration {
 }
 
 /** A set of membership changes that are applied together, so data moves only once. New nodes report their own zone and address. */
-export interface ChangeSpec {
+export interface ChangeSpec extends RegionRequest {
   /** Nodes from `ClusterStatus.waiting`. */
   readonly add?: readonly NodeId[];
   readonly remove?: readonly NodeId[];
@@ -61,6 +63,8 @@ export interface ChangeSpec {
   readonly zones?: Readonly<Record<string, string>>;
   /** The removed or replaced nodes that are permanently down. Any data stored only on them is lost. */
   readonly lost?: readonly NodeId[];
+  /** Set if all members of `removeRegions` are permanently down. `confirm` must then be the cluster ID. */
+  readonly regionsLost?: { readonly confirm: string };
 }
 
 export interface ChangePlan {
@@ -70,6 +74,11 @@ export interface ChangePlan {
   /** The map version that the plan was made for. The plan can't be applied to any other version. */
   readonly mapNumber: number;
   readonly moves: PlannedMoves;
+  /** The arrangements before and after the change. */
+  readonly present: Arrangement;
+  readonly next: Arrangement;
+  /** What the loss of each region would mean after the change. */
+  readonly regionLosses: readonly RegionLoss[];
   /** Warnings that the operator should read before applying the plan. */
   readonly notes: readonly string[];
 }
@@ -82,6 +91,8 @@ export interface DecidedMap {
 export interface RecoveryRequest {
   /** Members that are permanently down. Any data stored only on them is lost. Empty if the voters are up but lost their disks. */
   readonly lost?: readonly NodeId[];
+  /** Regions whose members are all permanently down. */
+  readonly lostRegions?: readonly string[];
   /** The cluster ID. The operator must supply it as confirmation, because data on the lost nodes can't be restored afterward. */
   readonly confirm: string;
 }

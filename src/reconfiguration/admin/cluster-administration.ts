@@ -10,11 +10,12 @@ import {
   deleteBucket,
   hasBucket,
 } from '../../core/cluster-map/change-bucket.ts';
-import { type ChangeRequest, planChange } from '../../core/cluster-map/change-plan.ts';
-import { abortChange, beginChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
+import { type ChangeRequest, planChange, startPlan } from '../../core/cluster-map/change-plan.ts';
+import { abortChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { formatOfMap } from '../../core/cluster-map/map-format.ts';
+import { formatOfMap, regionsFormat } from '../../core/cluster-map/map-format.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
+import { plannedLosses } from '../../core/cluster-map/region-loss.ts';
 import { quorumOf } from '../../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -37,7 +38,13 @@ import {
   type Rejection,
   rejected,
 } from './administration.ts';
-import { lastStoresOf, type RecoveryDependencies, recoverCluster } from './cluster-recovery.ts';
+import {
+  lastStoresOf,
+  lostRegionsProblem,
+  type RecoveryDependencies,
+  recoverCluster,
+  withMembersOf,
+} from './cluster-recovery.ts';
 import { ChangeObserver } from './observed-change.ts';
 import type { PlannedChanges } from './planned-changes.ts';
 
@@ -55,6 +62,12 @@ export interface AdministrationDependencies extends RecoveryDependencies {
 
 /** The maximum number of attempts at a bucket or access change. If another proposal wins, the change is retried on the new map. */
 const attemptsMax = 5;
+
+/** What a member lacks if it can't read a storage format. */
+const featureNames: ReadonlyMap<number, string> = new Map([
+  [2, 'cluster maps'],
+  [regionsFormat, 'regions'],
+]);
 
 export class ClusterAdministration implements Administration {
   readonly #deps: AdministrationDependencies;
@@ -75,15 +88,29 @@ export class ClusterAdministration implements Administration {
     if ('kind' in request) return request;
     const planned = planChange(layout.locatedMap, request, layout.hash64);
     if (planned.kind === 'refused') return planned;
+    const { present, next, moves } = planned;
+    const obstacle =
+      wish.nameRegion === undefined
+        ? lostRegionsProblem(this.#deps, wish, request.lost ?? [])
+        : this.#membersProblem(startPlan(map, request, planned, { nodes: [], stores: [] }));
+    if (obstacle !== undefined) return obstacle;
     const { id } = plans.add(map, request);
     const notes = [...planned.notes, ...this.#awayNotes(wish)];
-    return { kind: 'planned', id, mapNumber: map.number, moves: planned.moves, notes };
+    const regionLosses = plannedLosses(map, next);
+    return { kind: 'planned', id, mapNumber: map.number, present, next, moves, notes, regionLosses };
   }
 
   /** Warns about departing nodes that are down. The change will wait for them to transfer their data. */
-  #awayNotes({ remove = [], replace = [], lost = [] }: ChangeSpec): readonly string[] {
+  #awayNotes({
+    remove = [],
+    replace = [],
+    lost = [],
+    removeRegions = [],
+    regionsLost,
+  }: ChangeSpec): readonly string[] {
     const { layout, handshakeOf } = this.#deps;
-    const leaving = [...remove, ...replace.map(([node]) => node)];
+    const named = [...remove, ...replace.map(([node]) => node)];
+    const leaving = withMembersOf(layout.map, regionsLost === undefined ? removeRegions : [], named);
     return leaving
       .filter((node) => node !== layout.self.id && !lost.includes(node) && handshakeOf(node) === undefined)
       .map(
@@ -116,7 +143,7 @@ export class ClusterAdministration implements Administration {
     const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
     const dropped = membersOf(map).filter(({ id }) => !staying.has(id));
     const stores = lastStoresOf(this.#deps, [...lost, ...dropped.map(({ id }) => id)]);
-    return this.#decide(beginChange(map, planned.next, { nodes: lost, stores }));
+    return this.#decide(startPlan(map, plan.request, planned, { nodes: lost, stores }));
   }
 
   async abort({ lost = [] }: { readonly lost?: readonly NodeId[] } = {}): Promise<DecidedMap | Rejection> {
@@ -286,7 +313,7 @@ export class ClusterAdministration implements Administration {
       const handshake = handshakeOf(id);
       const format = formatOfMap(draft);
       if (handshake !== undefined && newestFormatOf(handshake) < format) {
-        const what = format === 2 ? 'cluster maps' : 'this kind of change';
+        const what = featureNames.get(format) ?? 'this kind of change';
         const reason = `${id} runs ${handshake.softwareVersion}, which does not support ${what}; upgrade it first`;
         return rejected('state', reason);
       }
@@ -304,7 +331,7 @@ export class ClusterAdministration implements Administration {
   }
 
   /** Fills in the addresses, zones and weights that the new nodes reported. */
-  #requestOf({ add = [], replace = [], ...rest }: ChangeSpec): ChangeRequest | Rejection {
+  #requestOf({ add = [], replace = [], regionsLost, ...rest }: ChangeSpec): ChangeRequest | Rejection {
     const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
     if (missing !== undefined) {
@@ -319,9 +346,12 @@ export class ClusterAdministration implements Administration {
       return rejected('request', reason);
     }
     const find = (node: NodeId): MapMember => waiting.get(node) as MapMember;
+    const lostRegions = (regionsLost && rest.removeRegions) ?? [];
+    const lost = withMembersOf(this.#deps.layout.map, lostRegions, rest.lost ?? []);
     return (
-      this.#alive(rest.lost ?? []) ?? {
+      this.#alive(lost) ?? {
         ...rest,
+        ...(lost.length > 0 && { lost }),
         ...(add.length > 0 && { add: add.map(find) }),
         ...(replace.length > 0 && { replace: replace.map(([member, by]) => [member, find(by)] as const) }),
       }
@@ -341,8 +371,8 @@ export class ClusterAdministration implements Administration {
 }
 
 /** Keeps only the fields that belong in the map. Others, such as free disk space, would change the plan's ID. */
-function memberOf({ id, host, clientPort, peerPort, httpPort, zone, weight }: MapMember): MapMember {
-  return { id, host, clientPort, peerPort, httpPort, zone, weight };
+function memberOf({ id, host, clientPort, peerPort, httpPort, zone, weight, region }: MapMember): MapMember {
+  return { id, host, clientPort, peerPort, httpPort, zone, weight, ...(region !== undefined && { region }) };
 }
 
 function waitingNodesText(nodes: readonly NodeId[]): string {

@@ -5,12 +5,19 @@ import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
 import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
 import type { NodeId } from '../../core/identity.ts';
+import { regionsOf } from '../../core/layout/regions.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';
-import { type RecoveredCluster, type RecoveryRequest, type Rejection, rejected } from './administration.ts';
+import {
+  type ChangeSpec,
+  type RecoveredCluster,
+  type RecoveryRequest,
+  type Rejection,
+  rejected,
+} from './administration.ts';
 
 export interface RecoveryDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'hash64'>;
@@ -29,7 +36,7 @@ const knownSinceFormat = 4;
 
 export async function recoverCluster(
   deps: RecoveryDependencies,
-  { lost = [], confirm }: RecoveryRequest,
+  { lost: named = [], lostRegions = [], confirm }: RecoveryRequest,
 ): Promise<RecoveredCluster | Rejection> {
   const { layout, next } = deps;
   const { clusterId } = layout.map;
@@ -38,7 +45,12 @@ export async function recoverCluster(
       'request',
       `this cluster is ${clusterId}; to confirm the recovery, add --confirm ${clusterId}`,
     );
-  const problem = await syncSurvivors(deps, lost);
+  const regions = regionsOf(membersOf(layout.map));
+  const unknown = lostRegions.find((region) => !regions.includes(region));
+  if (unknown !== undefined)
+    return rejected('request', `${unknown} is not a region; the cluster has ${regions.join(', ') || 'none'}`);
+  const lost = withMembersOf(layout.map, lostRegions, named);
+  const problem = await syncSurvivors(deps, lost, lostRegions);
   if (problem !== undefined) return problem;
   const forgetful = votersWithNewStores(deps, layout.map, lost);
   const draft = recoveredMap(layout.map, { nodes: lost, stores: lastStoresOf(deps, lost), forgetful });
@@ -56,6 +68,41 @@ export async function recoverCluster(
   );
 }
 
+/** Returns a rejection if a plan declares regions lost, but the operator hasn't confirmed it or must recover the cluster first. */
+export function lostRegionsProblem(
+  deps: RecoveryDependencies,
+  { regionsLost, removeRegions = [] }: ChangeSpec,
+  lost: readonly NodeId[],
+): Rejection | undefined {
+  if (regionsLost === undefined) return undefined;
+  if (removeRegions.length === 0)
+    return rejected('request', 'name the lost region with --remove-region, or a lost member with --lost ID');
+  const { map } = deps.layout;
+  const confirm = `--confirm ${map.clusterId}`;
+  if (!canDecide(deps, map, lost)) {
+    const recover = `kindred cluster recover --lost-region ${removeRegions.join()} ${confirm}`;
+    return rejected(
+      'state',
+      `too few voters are up to agree on this change; start the other members, or first run: ${recover}`,
+    );
+  }
+  if (regionsLost.confirm === map.clusterId) return undefined;
+  const reason = `this permanently gives up the writes that are stored only in ${removeRegions.join(' and ')}, including any that it still acknowledges; to confirm, add ${confirm}`;
+  return rejected('request', reason);
+}
+
+/** Adds the members of the regions to `nodes`. */
+export function withMembersOf(
+  map: ClusterMap,
+  regions: readonly string[],
+  nodes: readonly NodeId[],
+): readonly NodeId[] {
+  const members = membersOf(map).filter(
+    ({ id, region }) => regions.some((each) => each === region) && !nodes.includes(id),
+  );
+  return [...nodes, ...members.map(({ id }) => id)];
+}
+
 export function lastStoresOf(
   { layout, lastStoreOf }: RecoveryDependencies,
   nodes: readonly NodeId[],
@@ -68,6 +115,7 @@ export function lastStoresOf(
 async function syncSurvivors(
   deps: RecoveryDependencies,
   lost: readonly NodeId[],
+  lostRegions: readonly string[],
 ): Promise<Rejection | undefined> {
   const { layout, next } = deps;
   for (;;) {
@@ -76,7 +124,8 @@ async function syncSurvivors(
     if (problem !== undefined) return problem;
     // Recovery is also needed if a linearizable key has lost the stores of a majority of its replicas.
     const isForgotten = votersWithNewStores(deps, map, lost).length > 1;
-    if (canDecide(deps, map, lost) && !isForgotten) return rejected('state', adviceFor(lost));
+    if (canDecide(deps, map, lost) && !isForgotten)
+      return rejected('state', adviceFor(map, lost, lostRegions));
     const missing = survivorsProblem(deps, map, lost);
     if (missing !== undefined) return missing;
     // Probe the nodes that were declared lost, because they may only be disconnected temporarily and a recovery is irreversible.
@@ -166,9 +215,11 @@ function votersWithNewStores(
     .map(({ node }) => node);
 }
 
-function adviceFor(lost: readonly NodeId[]): string {
+function adviceFor({ clusterId }: ClusterMap, lost: readonly NodeId[], regions: readonly string[]): string {
   const why = 'enough members are up to agree on changes, so there is nothing to recover';
   if (lost.length === 0) return why;
+  if (regions.length > 0)
+    return `${why}. To remove what is lost, run: kindred cluster plan --remove-region ${regions.join()} --lost --confirm ${clusterId}`;
   const replaced = lost.map((id) => `--replace ${id}=<new node>`).join(' ');
   return `${why}. To replace the lost nodes, run: kindred cluster plan ${replaced} --lost ${lost.join()}`;
 }

@@ -9,7 +9,12 @@ import {
   membersOf,
   type VoterEntry,
 } from '../../core/cluster-map/cluster-map.ts';
-import { chooseVoters, electorateOf, survivorsOf } from '../../core/cluster-map/paxos/voters.ts';
+import {
+  chooseVoters,
+  electorateOf,
+  isBetterSpread,
+  survivorsOf,
+} from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
@@ -108,13 +113,14 @@ export class NextMap {
     if (accepted !== undefined) await this.decide(accepted);
   }
 
-  /** True if the voters should change, because a voter has lost its store or more candidates have become available. */
+  /** True if the voters should change, because a voter has lost its store or more or better candidates have become available. */
   get needsNewMapVoters(): boolean {
     const { map } = this.#deps.layout;
     const isReplaced = ({ node, store }: VoterEntry): boolean =>
       (this.#deps.storeOf(node) ?? store) !== store;
     const { deciders: voters } = map;
-    return voters.some(isReplaced) || this.#voterIdsOf(map, voters).length > voters.length;
+    const chosen = this.#voterIdsOf(map, voters);
+    return voters.some(isReplaced) || chosen.length > voters.length || isBetterSpread(chosen, map);
   }
 
   /** Returns true if the set of stores that vote on linearizable keys should change. `level` lists the stores that are in sync. */

@@ -126,6 +126,9 @@ class WaitToJoin {
       if (isFirst) onWaiting(map);
       // Register with every member, so that an operator can use any of them to add this node.
       for (const { host, peerPort } of members) this.#dial({ host, port: peerPort });
+    } else if (member.region !== undefined && (self.region ?? member.region) !== member.region) {
+      const reason = `${self.id} is a member in the region ${member.region}, and a member's region never changes. To add a node in ${self.region}, choose another --node`;
+      this.#found.reject(new JoinError(reason));
     } else if (member.host === self.host && member.peerPort === self.peerPort) this.#found.resolve(map);
     else if (isFirst) this.#takeOver(member, map);
     // While this node waited, the cluster added another node with the same name.

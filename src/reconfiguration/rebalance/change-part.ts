@@ -211,7 +211,8 @@ export class ChangePart implements BackgroundService {
         .filter((ownerClass) => layout.isComing(ownerClass, partition, self))
         .map((ownerClass) => layout.placementFor(ownerClass).homes(partition));
     const isUrgent = !layout.map.present.members.some(({ id }) => id === self);
-    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent }, signal);
+    const hasRegions = layout.region !== undefined;
+    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent, hasRegions }, signal);
   }
 
   /** Returns true if all of the phase's exchanges have succeeded. Skips those that already succeeded under this map. */
@@ -224,7 +225,7 @@ export class ChangePart implements BackgroundService {
     for (const ownerClass of layout.classNumbers) {
       const due = layout
         .changedPartitions(ownerClass)
-        .filter((each) => mustCompare(self, step, ownerClass, each));
+        .filter((each) => mustCompare(self, step, ownerClass, each, layout.region !== undefined));
       const peers = new Set(due.flatMap(({ present }) => present));
       for (const node of [self, ...this.#lost]) peers.delete(node);
       for (const peer of peers) {

@@ -71,13 +71,20 @@ export class PartitionCopy {
     return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
   }
 
-  async #copy(partition: PartitionId): Promise<boolean> {
+  /** `left` has the replica set of each class that is left to copy. By default, that is every incoming class. */
+  async #copy(partition: PartitionId, left?: readonly (readonly NodeId[])[]): Promise<boolean> {
     const { trees, peers } = this.#deps;
     // Build the trees first, because doing so after the copy would reread all copied records.
     if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
+    const owners = left ?? this.#request.ownersOf(partition);
     // After switching to another source, start again from the first key. The new source may have records that the last one lacked.
-    for (const source of copySources(this.#request.ownersOf(partition), peers, partition)) {
-      if (await this.#copyFrom(source, partition)) return true;
+    for (const source of copySources(owners, peers, partition)) {
+      if (await this.#copyFrom(source, partition)) {
+        const rest = this.#request.hasRegions ? owners.filter((replicas) => !replicas.includes(source)) : [];
+        // The copy is optional, so leave a class to anti-entropy if none of its replicas is up. They may all be lost.
+        if (rest.length > 0) await this.#copy(partition, rest);
+        return !this.#isOver || rest.length === 0;
+      }
       if (this.#isOver) break;
     }
     return false;

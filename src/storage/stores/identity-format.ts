@@ -15,7 +15,7 @@ import type { StoredEpochs } from './epoch-lease.ts';
  * The newest inter-node data format that this release reads. `core/membership/storage-format.ts` decides when a cluster starts
  * writing a new format.
  */
-export const newestFormat = 8;
+export const newestFormat = 10;
 
 /** The format that adds compacted epochs (core/causality/closed-epochs.ts). */
 export const closedEpochsFormat = 4;
@@ -32,7 +32,7 @@ export const groupsFormat = 8;
 /**
  * The format that adds value files (value-files/large-value-engine.ts). A store adopts this format when it writes its first large
  * value. Value files are purely local, so the node doesn't report this format to peers. It reports the format stored in its
- * `shared-format` entry instead. Any format above this one comes from a newer release.
+ * `shared-format` entry instead, so the members never agree on this number.
  */
 export const valueFilesFormat = 9;
 
@@ -171,7 +171,7 @@ export async function readIdentity(
   const flag = (name: IdentityName): boolean => required(values, name, options)[0] === 1;
 
   const format = integer('format');
-  const readable = options.newestFormat ?? valueFilesFormat;
+  const readable = options.newestFormat ?? newestFormat;
   if (format > readable) {
     throw new IdentityError(
       'newer-format',

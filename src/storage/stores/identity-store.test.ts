@@ -7,7 +7,13 @@ import { systemEnv } from '../../env/system-env.ts';
 import { EngineError, type StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { sealValue } from '../value-envelope.ts';
-import { IdentityError, type IdentityOptions, newestFormat, valueFilesFormat } from './identity-format.ts';
+import {
+  groupsFormat,
+  IdentityError,
+  type IdentityOptions,
+  newestFormat,
+  valueFilesFormat,
+} from './identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './identity-store.ts';
 import { RecordStore } from './record-store.ts';
 
@@ -70,16 +76,14 @@ describe('identity', () => {
         {
           kind: 'put',
           key,
-          value: sealValue(crc32, key, Uint8Array.of(0, 0, 0, 0, 0, 0, 0, valueFilesFormat + 1)),
+          value: sealValue(crc32, key, Uint8Array.of(0, 0, 0, 0, 0, 0, 0, newestFormat + 1)),
         },
       ],
-      {
-        sync: true,
-      },
+      { sync: true },
     );
     await expect(open()).rejects.toMatchObject({
       code: 'newer-format',
-      message: expect.stringContaining(`format ${valueFilesFormat + 1}`),
+      message: expect.stringContaining(`format ${newestFormat + 1}`),
     });
   });
 
@@ -101,9 +105,12 @@ describe('identity', () => {
     const again = await open();
     expect(again.format).toBe(6);
     again.adoptValueFiles();
+    await again.raiseFormat(groupsFormat);
+    expect((await open()).format).toBe(groupsFormat);
+    await expect(open({ newestFormat: groupsFormat })).rejects.toMatchObject({ code: 'newer-format' });
     await again.raiseFormat(newestFormat);
     expect((await open()).format).toBe(newestFormat);
-    await expect(open({ newestFormat })).rejects.toMatchObject({ code: 'newer-format' });
+    await expect(open({ newestFormat: valueFilesFormat })).rejects.toMatchObject({ code: 'newer-format' });
   });
 
   test('a stored cluster map locks out releases that would place keys by the configuration file', async () => {

@@ -8,7 +8,7 @@ import {
   ClusterChange_State,
   type ClusterStatus,
   MemberState,
-  type PlanChangeRequest,
+  PlanChangeRequest,
 } from '../../../src/gen/kindred/v1/cluster.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallResult } from '../../workload/client-transport.ts';
@@ -156,7 +156,7 @@ const alreadyExists = 6;
 const failedPrecondition = 9;
 
 function changeRequestOf(act: OperatorAct): PlanChangeRequest {
-  const nothing: PlanChangeRequest = { add: [], remove: [], replace: [], weights: {}, zones: {}, lost: [] };
+  const nothing = PlanChangeRequest.create();
   switch (act.kind) {
     case 'add':
       return { ...nothing, add: [act.node] };

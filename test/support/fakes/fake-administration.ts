@@ -96,7 +96,7 @@ export class FakeAdministration implements Administration {
     if (planned.kind === 'refused') return planned;
     const id = `7f3a0${this.#plans.size}`;
     this.#plans.set(id, planned.next);
-    return { kind: 'planned', id, mapNumber: map.number, moves: planned.moves, notes: planned.notes };
+    return { ...planned, id, mapNumber: map.number, regionLosses: [] };
   }
 
   async apply(planId: string): Promise<DecidedMap | Rejection> {

@@ -9,6 +9,7 @@
 
 import { quorumOf } from '../../coordinator/consistency-level.ts';
 import type { NodeId } from '../../identity.ts';
+import { regionsOf } from '../../layout/regions.ts';
 import { type ClusterMap, type MapMember, membersOf, type VoterEntry } from '../cluster-map.ts';
 
 export interface Voter {
@@ -73,26 +74,62 @@ export interface VoterChoice {
   readonly lost: readonly number[];
 }
 
-/** Chooses the voters for a new map, sorted by node. It spreads them across zones and prefers the previous voters. */
+/** Chooses the voters for a new map, sorted by node. It spreads them across regions, then zones, and prefers the previous voters. */
 export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): readonly VoterEntry[] {
-  const candidates: { readonly zone: string; readonly wasVoter: boolean; readonly voter: VoterEntry }[] = [];
-  for (const { id, zone } of members) {
+  const candidates: Candidate[] = [];
+  for (const { id, region, zone } of members) {
     const former = before.find(({ node }) => node === id);
     const store = storeOf(id) ?? former?.store;
     if (store === undefined || lost.includes(store)) continue;
-    candidates.push({ zone, wasVoter: former?.store === store, voter: { node: id, store } });
+    candidates.push({ region, zone, wasVoter: former?.store === store, voter: { node: id, store } });
   }
   candidates.sort(
     (a, b) => Number(b.wasVoter) - Number(a.wasVoter) || (a.voter.node < b.voter.node ? -1 : 1),
   );
-  const chosen: typeof candidates = [];
+  const chosen: Candidate[] = [];
   const wanted = voterCount(members.length);
+  const former = members.filter(({ id }) => before.some(({ node }) => node === id));
+  const formerIn = (region: string | undefined): number => countIn(former, region);
   while (chosen.length < wanted && chosen.length < candidates.length) {
-    const left = candidates.filter((candidate) => !chosen.includes(candidate));
-    const inNewZone = left.find(({ zone }) => chosen.every((other) => other.zone !== zone));
-    chosen.push((inNewZone ?? left[0]) as (typeof candidates)[number]);
+    const all = candidates.filter((candidate) => !chosen.includes(candidate));
+    // Take the region with the fewest voters so far. Of those, take the one that had the most voters.
+    const { region } = all.reduce((best, each) =>
+      (countIn(chosen, each.region) - countIn(chosen, best.region) ||
+        formerIn(best.region) - formerIn(each.region)) < 0
+        ? each
+        : best,
+    );
+    const left = all.filter((candidate) => candidate.region === region);
+    const inNewZone = left.find(({ zone }) =>
+      chosen.every((other) => other.region !== region || other.zone !== zone),
+    );
+    chosen.push((inNewZone ?? left[0]) as Candidate);
   }
   // Keep the count odd. An extra voter would increase the quorum size without improving fault tolerance.
   if (chosen.length % 2 === 0) chosen.pop();
+  // Three voters in three regions survive the loss of any region, but five that are split 3+1+1 don't.
+  if (regionsOf(chosen).length === 3 && largestRegionOf(chosen) === 3) chosen.length = 3;
   return chosen.map(({ voter }) => voter).sort((a, b) => (a.node < b.node ? -1 : 1));
+}
+
+interface Candidate extends Pick<MapMember, 'region' | 'zone'> {
+  readonly wasVoter: boolean;
+  readonly voter: VoterEntry;
+}
+
+/** Returns true if `voters` depend less on a single region than the map's voters do. */
+export function isBetterSpread(voters: readonly VoterEntry[], map: ClusterMap): boolean {
+  const shareOf = (entries: readonly VoterEntry[]): number =>
+    largestRegionOf(membersOf(map).filter(({ id }) => entries.some(({ node }) => node === id))) /
+    entries.length;
+  return shareOf(voters) < shareOf(map.deciders);
+}
+
+function countIn(nodes: readonly Pick<MapMember, 'region'>[], region: string | undefined): number {
+  return nodes.filter((node) => node.region === region).length;
+}
+
+/** Returns the number of nodes in the region that has the most, or 0 if there are no regions. */
+function largestRegionOf(nodes: readonly Pick<MapMember, 'region'>[]): number {
+  return Math.max(0, ...regionsOf(nodes).map((region) => countIn(nodes, region)));
 }

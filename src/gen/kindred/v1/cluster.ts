@@ -8,6 +8,7 @@
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Duration } from "../../google/protobuf/duration.ts";
+import { ConsistencyLevel, consistencyLevelFromJSON, consistencyLevelToJSON } from "./types.ts";
 
 export const protobufPackage = "kindred.v1";
 
@@ -148,8 +149,8 @@ export function memberStateToJSON(object: MemberState): string {
 }
 
 /**
- * A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights` and `zones` must be
- * non-empty.
+ * A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights`, `zones`, `name_region`,
+ * `copies` and `remove_regions` must be non-empty.
  */
 export interface PlanChangeRequest {
   /** The IDs of waiting nodes to add. */
@@ -167,6 +168,28 @@ export interface PlanChangeRequest {
    * stores can never rejoin the cluster.
    */
   lost: string[];
+  /**
+   * Puts all members and all copies of a cluster without regions into a region with this name. No data moves. You can't
+   * undo this change or combine it with another one.
+   */
+  nameRegion: string;
+  /** New copies by bucket name. The name `*` stands for every bucket that has no entry of its own. */
+  copies: { [key: string]: RegionCopies };
+  /**
+   * The default level of the buckets that gain their second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
+   * replaces their default read and write levels if those are one of these three, as soon as the change starts.
+   * Required if a bucket that isn't linearizable gains its second region.
+   */
+  level: ConsistencyLevel;
+  /** The regions to remove, with all their members and copies. Every bucket must keep at least one copy. */
+  removeRegions: string[];
+  /**
+   * Whether the regions in `remove_regions` are permanently lost, along with the writes that they haven't replicated
+   * yet. Their members must be down. Requires `confirm`.
+   */
+  regionsLost: boolean;
+  /** The name of the cluster, to confirm `regions_lost`. */
+  confirm: string;
 }
 
 export interface PlanChangeRequest_WeightsEntry {
@@ -177,6 +200,52 @@ export interface PlanChangeRequest_WeightsEntry {
 export interface PlanChangeRequest_ZonesEntry {
   key: string;
   value: string;
+}
+
+export interface PlanChangeRequest_CopiesEntry {
+  key: string;
+  value: RegionCopies | undefined;
+}
+
+/** Where a bucket keeps its replicas. */
+export interface RegionCopies {
+  /** The number of replicas in each region, up to 15 in total. A region that isn't listed gets none. */
+  regions: { [key: string]: number };
+}
+
+export interface RegionCopies_RegionsEntry {
+  key: string;
+  value: number;
+}
+
+/** What the permanent loss of one region would mean. */
+export interface RegionLoss {
+  /** The name of the region. */
+  region: string;
+  /**
+   * Whether the other regions lack a majority of the voters. You would then have to call `RecoverCluster` before you
+   * could remove the region.
+   */
+  needsRecovery: boolean;
+  /** The buckets that have no copies in the region, and so would be unaffected. */
+  unaffectedBuckets: string[];
+  /**
+   * The buckets that have a majority of their copies elsewhere. `QUORUM` and linearizable requests would keep working,
+   * and writes at those levels would survive.
+   */
+  availableBuckets: string[];
+  /**
+   * The buckets that have exactly half of their copies elsewhere. `QUORUM` and linearizable writes would survive, but
+   * requests at those levels would fail until you remove the region.
+   */
+  durableBuckets: string[];
+  /**
+   * The buckets that have a minority of their copies elsewhere. Only writes at `EACH_QUORUM` or `ALL` would be certain
+   * to survive.
+   */
+  minorityBuckets: string[];
+  /** The buckets that have all their copies in the region. Their keys would be lost. */
+  lostBuckets: string[];
 }
 
 /**
@@ -204,12 +273,19 @@ export interface ChangePlan {
   mapNumber: number;
   /** The number of partition copies that move to another node. */
   copiesMoved: number;
-  /** The total number of partition copies: the number of partitions times the replication factor. */
+  /**
+   * The total number of partition copies: the number of partitions times the replication factor. In a cluster with
+   * regions, all counts in the plan are summed over the distinct placements of the buckets.
+   */
   copies: number;
   /** All members, including joining and leaving nodes, sorted by ID. */
   members: PlannedMember[];
   /** Notes to read before you apply the plan. Each note is one sentence. */
   notes: string[];
+  /** What the loss of each region would mean after the change, sorted by region. Empty if the cluster has no regions. */
+  regionLosses: RegionLoss[];
+  /** The buckets whose copies the plan changes. */
+  buckets: BucketCopies[];
 }
 
 /** The effect of a plan on one node. */
@@ -234,6 +310,8 @@ export interface ApplyChangeRequest {
 export interface ApplyChangeResponse {
   /** The map version in which the change starts. */
   mapNumber: number;
+  /** Whether the change is already complete, because it only named the cluster's region. It is unset otherwise. */
+  isComplete?: boolean | undefined;
 }
 
 /** A request to roll back the change in progress. */
@@ -257,6 +335,8 @@ export interface RecoverClusterRequest {
   lost: string[];
   /** The name of the cluster, to confirm that you want to recover it. Required. */
   confirm: string;
+  /** The regions that are permanently lost. All their members are added to `lost`. */
+  lostRegions: string[];
 }
 
 /** The result of a recovery. The partition counts apply to the buckets with the lowest replication factor. */
@@ -307,6 +387,8 @@ export interface ClusterStatus {
   waitsFor: string[];
   /** Deleted buckets whose keys may still be stored on some members. Their names can't be reused yet. */
   droppedBuckets: string[];
+  /** What the loss of each region would mean now, sorted by region. Empty if the cluster has no regions. */
+  regionLosses: RegionLoss[];
 }
 
 /** A member or a waiting node. */
@@ -331,7 +413,11 @@ export interface ClusterMember {
   /** Whether the node is a voter. */
   decides: boolean;
   /** The node's progress in the current change. It is unset if no change is in progress or the node didn't respond. */
-  progress: MemberProgress | undefined;
+  progress:
+    | MemberProgress
+    | undefined;
+  /** The region of the node. It is unset if the node has none. */
+  region?: string | undefined;
 }
 
 /** The progress of one node in a change. */
@@ -435,6 +521,12 @@ export interface BucketCopies {
   copiesBefore: number;
   /** The replication factor after the change. */
   copiesAfter: number;
+  /** The copies in each region before the change. It is unset if the cluster has no regions. */
+  regionsBefore:
+    | RegionCopies
+    | undefined;
+  /** The copies in each region after the change. It is unset if the cluster has no regions. */
+  regionsAfter: RegionCopies | undefined;
 }
 
 /** A request to create a bucket. */
@@ -443,7 +535,9 @@ export interface CreateBucketRequest {
   name: string;
   /**
    * The settings of the bucket, with the same names and values as in a configuration file. For example, use the key
-   * `ttl_ms` with the value `1800000`. Omitted settings use their defaults.
+   * `ttl_ms` with the value `1800000`. Omitted settings use their defaults. You can also write `copies` as
+   * `eu=3,us=3`. In a cluster with regions, a bucket without `copies` or `replication` gets the copies of the `default`
+   * bucket.
    */
   settings: { [key: string]: string };
 }
@@ -465,8 +559,9 @@ export interface UpdateBucketRequest {
   name: string;
   /**
    * The settings to change, in the same format as `CreateBucketRequest.settings`. An empty value restores the default.
-   * You can't change `conflict_policy`. If you change `replication`, the cluster starts copying keys to new replicas or
-   * removing them from old ones.
+   * You can't change `conflict_policy`. If you change `replication` or `copies`, the cluster starts copying keys to new
+   * replicas or removing them from old ones. To give a bucket its second region, you must also set `read_level` and
+   * `write_level`, unless the bucket is linearizable.
    */
   settings: { [key: string]: string };
 }
@@ -539,7 +634,20 @@ export interface AdvanceRevisionsResponse {
 }
 
 function createBasePlanChangeRequest(): PlanChangeRequest {
-  return { add: [], remove: [], replace: [], weights: {}, zones: {}, lost: [] };
+  return {
+    add: [],
+    remove: [],
+    replace: [],
+    weights: {},
+    zones: {},
+    lost: [],
+    nameRegion: "",
+    copies: {},
+    level: 0,
+    removeRegions: [],
+    regionsLost: false,
+    confirm: "",
+  };
 }
 
 export const PlanChangeRequest: MessageFns<PlanChangeRequest> = {
@@ -561,6 +669,24 @@ export const PlanChangeRequest: MessageFns<PlanChangeRequest> = {
     });
     for (const v of message.lost) {
       writer.uint32(50).string(v!);
+    }
+    if (message.nameRegion !== "") {
+      writer.uint32(58).string(message.nameRegion);
+    }
+    globalThis.Object.entries(message.copies).forEach(([key, value]: [string, RegionCopies]) => {
+      PlanChangeRequest_CopiesEntry.encode({ key: key as any, value }, writer.uint32(66).fork()).join();
+    });
+    if (message.level !== 0) {
+      writer.uint32(72).int32(message.level);
+    }
+    for (const v of message.removeRegions) {
+      writer.uint32(82).string(v!);
+    }
+    if (message.regionsLost !== false) {
+      writer.uint32(88).bool(message.regionsLost);
+    }
+    if (message.confirm !== "") {
+      writer.uint32(98).string(message.confirm);
     }
     return writer;
   },
@@ -632,6 +758,57 @@ export const PlanChangeRequest: MessageFns<PlanChangeRequest> = {
             message.lost.push(reader.string());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.nameRegion = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            const entry8 = PlanChangeRequest_CopiesEntry.decode(reader, reader.uint32());
+            if (entry8.value !== undefined) {
+              message.copies[entry8.key] = entry8.value;
+            }
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.level = reader.int32() as any;
+            continue;
+          }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.removeRegions.push(reader.string());
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.regionsLost = reader.bool();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.confirm = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -678,6 +855,37 @@ export const PlanChangeRequest: MessageFns<PlanChangeRequest> = {
         )
         : {},
       lost: globalThis.Array.isArray(object?.lost) ? object.lost.map((e: any) => globalThis.String(e)) : [],
+      nameRegion: isSet(object.nameRegion)
+        ? globalThis.String(object.nameRegion)
+        : isSet(object.name_region)
+        ? globalThis.String(object.name_region)
+        : "",
+      copies: isObject(object.copies)
+        ? (globalThis.Object.entries(object.copies) as [string, any][]).reduce(
+          (acc: { [key: string]: RegionCopies }, [key, value]: [string, any]) => {
+            globalThis.Object.defineProperty(acc, key, {
+              value: RegionCopies.fromJSON(value),
+              enumerable: true,
+              configurable: true,
+              writable: true,
+            });
+            return acc;
+          },
+          {},
+        )
+        : {},
+      level: isSet(object.level) ? consistencyLevelFromJSON(object.level) : 0,
+      removeRegions: globalThis.Array.isArray(object?.removeRegions)
+        ? object.removeRegions.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.remove_regions)
+        ? object.remove_regions.map((e: any) => globalThis.String(e))
+        : [],
+      regionsLost: isSet(object.regionsLost)
+        ? globalThis.Boolean(object.regionsLost)
+        : isSet(object.regions_lost)
+        ? globalThis.Boolean(object.regions_lost)
+        : false,
+      confirm: isSet(object.confirm) ? globalThis.String(object.confirm) : "",
     };
   },
 
@@ -713,6 +921,30 @@ export const PlanChangeRequest: MessageFns<PlanChangeRequest> = {
     if (message.lost?.length) {
       obj.lost = message.lost;
     }
+    if (message.nameRegion !== "") {
+      obj.nameRegion = message.nameRegion;
+    }
+    if (message.copies) {
+      const entries = globalThis.Object.entries(message.copies) as [string, RegionCopies][];
+      if (entries.length > 0) {
+        obj.copies = {};
+        entries.forEach(([k, v]) => {
+          obj.copies[k] = RegionCopies.toJSON(v);
+        });
+      }
+    }
+    if (message.level !== 0) {
+      obj.level = consistencyLevelToJSON(message.level);
+    }
+    if (message.removeRegions?.length) {
+      obj.removeRegions = message.removeRegions;
+    }
+    if (message.regionsLost !== false) {
+      obj.regionsLost = message.regionsLost;
+    }
+    if (message.confirm !== "") {
+      obj.confirm = message.confirm;
+    }
     return obj;
   },
 
@@ -743,6 +975,20 @@ export const PlanChangeRequest: MessageFns<PlanChangeRequest> = {
       {},
     );
     message.lost = object.lost?.map((e) => e) || [];
+    message.nameRegion = object.nameRegion ?? "";
+    message.copies = (globalThis.Object.entries(object.copies ?? {}) as [string, RegionCopies][]).reduce(
+      (acc: { [key: string]: RegionCopies }, [key, value]: [string, RegionCopies]) => {
+        if (value !== undefined) {
+          acc[key] = RegionCopies.fromPartial(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.level = object.level ?? 0;
+    message.removeRegions = object.removeRegions?.map((e) => e) || [];
+    message.regionsLost = object.regionsLost ?? false;
+    message.confirm = object.confirm ?? "";
     return message;
   },
 };
@@ -917,6 +1163,474 @@ export const PlanChangeRequest_ZonesEntry: MessageFns<PlanChangeRequest_ZonesEnt
   },
 };
 
+function createBasePlanChangeRequest_CopiesEntry(): PlanChangeRequest_CopiesEntry {
+  return { key: "", value: undefined };
+}
+
+export const PlanChangeRequest_CopiesEntry: MessageFns<PlanChangeRequest_CopiesEntry> = {
+  encode(message: PlanChangeRequest_CopiesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== undefined) {
+      RegionCopies.encode(message.value, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PlanChangeRequest_CopiesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePlanChangeRequest_CopiesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.value = RegionCopies.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): PlanChangeRequest_CopiesEntry {
+    return {
+      key: isSet(object.key) ? globalThis.String(object.key) : "",
+      value: isSet(object.value) ? RegionCopies.fromJSON(object.value) : undefined,
+    };
+  },
+
+  toJSON(message: PlanChangeRequest_CopiesEntry): unknown {
+    const obj: any = {};
+    if (message.key !== "") {
+      obj.key = message.key;
+    }
+    if (message.value !== undefined) {
+      obj.value = RegionCopies.toJSON(message.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<PlanChangeRequest_CopiesEntry>): PlanChangeRequest_CopiesEntry {
+    return PlanChangeRequest_CopiesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<PlanChangeRequest_CopiesEntry>): PlanChangeRequest_CopiesEntry {
+    const message = createBasePlanChangeRequest_CopiesEntry();
+    message.key = object.key ?? "";
+    message.value = (object.value !== undefined && object.value !== null)
+      ? RegionCopies.fromPartial(object.value)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRegionCopies(): RegionCopies {
+  return { regions: {} };
+}
+
+export const RegionCopies: MessageFns<RegionCopies> = {
+  encode(message: RegionCopies, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    globalThis.Object.entries(message.regions).forEach(([key, value]: [string, number]) => {
+      RegionCopies_RegionsEntry.encode({ key: key as any, value }, writer.uint32(10).fork()).join();
+    });
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionCopies {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionCopies();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            const entry1 = RegionCopies_RegionsEntry.decode(reader, reader.uint32());
+            if (entry1.value !== undefined) {
+              message.regions[entry1.key] = entry1.value;
+            }
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionCopies {
+    return {
+      regions: isObject(object.regions)
+        ? (globalThis.Object.entries(object.regions) as [string, any][]).reduce(
+          (acc: { [key: string]: number }, [key, value]: [string, any]) => {
+            globalThis.Object.defineProperty(acc, key, {
+              value: globalThis.Number(value),
+              enumerable: true,
+              configurable: true,
+              writable: true,
+            });
+            return acc;
+          },
+          {},
+        )
+        : {},
+    };
+  },
+
+  toJSON(message: RegionCopies): unknown {
+    const obj: any = {};
+    if (message.regions) {
+      const entries = globalThis.Object.entries(message.regions) as [string, number][];
+      if (entries.length > 0) {
+        obj.regions = {};
+        entries.forEach(([k, v]) => {
+          obj.regions[k] = Math.round(v);
+        });
+      }
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionCopies>): RegionCopies {
+    return RegionCopies.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionCopies>): RegionCopies {
+    const message = createBaseRegionCopies();
+    message.regions = (globalThis.Object.entries(object.regions ?? {}) as [string, number][]).reduce(
+      (acc: { [key: string]: number }, [key, value]: [string, number]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.Number(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    return message;
+  },
+};
+
+function createBaseRegionCopies_RegionsEntry(): RegionCopies_RegionsEntry {
+  return { key: "", value: 0 };
+}
+
+export const RegionCopies_RegionsEntry: MessageFns<RegionCopies_RegionsEntry> = {
+  encode(message: RegionCopies_RegionsEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== 0) {
+      writer.uint32(16).uint32(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionCopies_RegionsEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionCopies_RegionsEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.value = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionCopies_RegionsEntry {
+    return {
+      key: isSet(object.key) ? globalThis.String(object.key) : "",
+      value: isSet(object.value) ? globalThis.Number(object.value) : 0,
+    };
+  },
+
+  toJSON(message: RegionCopies_RegionsEntry): unknown {
+    const obj: any = {};
+    if (message.key !== "") {
+      obj.key = message.key;
+    }
+    if (message.value !== 0) {
+      obj.value = Math.round(message.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionCopies_RegionsEntry>): RegionCopies_RegionsEntry {
+    return RegionCopies_RegionsEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionCopies_RegionsEntry>): RegionCopies_RegionsEntry {
+    const message = createBaseRegionCopies_RegionsEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseRegionLoss(): RegionLoss {
+  return {
+    region: "",
+    needsRecovery: false,
+    unaffectedBuckets: [],
+    availableBuckets: [],
+    durableBuckets: [],
+    minorityBuckets: [],
+    lostBuckets: [],
+  };
+}
+
+export const RegionLoss: MessageFns<RegionLoss> = {
+  encode(message: RegionLoss, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.region !== "") {
+      writer.uint32(10).string(message.region);
+    }
+    if (message.needsRecovery !== false) {
+      writer.uint32(16).bool(message.needsRecovery);
+    }
+    for (const v of message.unaffectedBuckets) {
+      writer.uint32(26).string(v!);
+    }
+    for (const v of message.availableBuckets) {
+      writer.uint32(34).string(v!);
+    }
+    for (const v of message.durableBuckets) {
+      writer.uint32(42).string(v!);
+    }
+    for (const v of message.minorityBuckets) {
+      writer.uint32(50).string(v!);
+    }
+    for (const v of message.lostBuckets) {
+      writer.uint32(58).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionLoss {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionLoss();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.needsRecovery = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.unaffectedBuckets.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.availableBuckets.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.durableBuckets.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.minorityBuckets.push(reader.string());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.lostBuckets.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionLoss {
+    return {
+      region: isSet(object.region) ? globalThis.String(object.region) : "",
+      needsRecovery: isSet(object.needsRecovery)
+        ? globalThis.Boolean(object.needsRecovery)
+        : isSet(object.needs_recovery)
+        ? globalThis.Boolean(object.needs_recovery)
+        : false,
+      unaffectedBuckets: globalThis.Array.isArray(object?.unaffectedBuckets)
+        ? object.unaffectedBuckets.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.unaffected_buckets)
+        ? object.unaffected_buckets.map((e: any) => globalThis.String(e))
+        : [],
+      availableBuckets: globalThis.Array.isArray(object?.availableBuckets)
+        ? object.availableBuckets.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.available_buckets)
+        ? object.available_buckets.map((e: any) => globalThis.String(e))
+        : [],
+      durableBuckets: globalThis.Array.isArray(object?.durableBuckets)
+        ? object.durableBuckets.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.durable_buckets)
+        ? object.durable_buckets.map((e: any) => globalThis.String(e))
+        : [],
+      minorityBuckets: globalThis.Array.isArray(object?.minorityBuckets)
+        ? object.minorityBuckets.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.minority_buckets)
+        ? object.minority_buckets.map((e: any) => globalThis.String(e))
+        : [],
+      lostBuckets: globalThis.Array.isArray(object?.lostBuckets)
+        ? object.lostBuckets.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.lost_buckets)
+        ? object.lost_buckets.map((e: any) => globalThis.String(e))
+        : [],
+    };
+  },
+
+  toJSON(message: RegionLoss): unknown {
+    const obj: any = {};
+    if (message.region !== "") {
+      obj.region = message.region;
+    }
+    if (message.needsRecovery !== false) {
+      obj.needsRecovery = message.needsRecovery;
+    }
+    if (message.unaffectedBuckets?.length) {
+      obj.unaffectedBuckets = message.unaffectedBuckets;
+    }
+    if (message.availableBuckets?.length) {
+      obj.availableBuckets = message.availableBuckets;
+    }
+    if (message.durableBuckets?.length) {
+      obj.durableBuckets = message.durableBuckets;
+    }
+    if (message.minorityBuckets?.length) {
+      obj.minorityBuckets = message.minorityBuckets;
+    }
+    if (message.lostBuckets?.length) {
+      obj.lostBuckets = message.lostBuckets;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionLoss>): RegionLoss {
+    return RegionLoss.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionLoss>): RegionLoss {
+    const message = createBaseRegionLoss();
+    message.region = object.region ?? "";
+    message.needsRecovery = object.needsRecovery ?? false;
+    message.unaffectedBuckets = object.unaffectedBuckets?.map((e) => e) || [];
+    message.availableBuckets = object.availableBuckets?.map((e) => e) || [];
+    message.durableBuckets = object.durableBuckets?.map((e) => e) || [];
+    message.minorityBuckets = object.minorityBuckets?.map((e) => e) || [];
+    message.lostBuckets = object.lostBuckets?.map((e) => e) || [];
+    return message;
+  },
+};
+
 function createBaseReplacement(): Replacement {
   return { oldId: "", newId: "" };
 }
@@ -1080,7 +1794,7 @@ export const PlanChangeResponse: MessageFns<PlanChangeResponse> = {
 };
 
 function createBaseChangePlan(): ChangePlan {
-  return { id: "", mapNumber: 0, copiesMoved: 0, copies: 0, members: [], notes: [] };
+  return { id: "", mapNumber: 0, copiesMoved: 0, copies: 0, members: [], notes: [], regionLosses: [], buckets: [] };
 }
 
 export const ChangePlan: MessageFns<ChangePlan> = {
@@ -1102,6 +1816,12 @@ export const ChangePlan: MessageFns<ChangePlan> = {
     }
     for (const v of message.notes) {
       writer.uint32(50).string(v!);
+    }
+    for (const v of message.regionLosses) {
+      RegionLoss.encode(v!, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.buckets) {
+      BucketCopies.encode(v!, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -1167,6 +1887,22 @@ export const ChangePlan: MessageFns<ChangePlan> = {
             message.notes.push(reader.string());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.regionLosses.push(RegionLoss.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.buckets.push(BucketCopies.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1197,6 +1933,14 @@ export const ChangePlan: MessageFns<ChangePlan> = {
         ? object.members.map((e: any) => PlannedMember.fromJSON(e))
         : [],
       notes: globalThis.Array.isArray(object?.notes) ? object.notes.map((e: any) => globalThis.String(e)) : [],
+      regionLosses: globalThis.Array.isArray(object?.regionLosses)
+        ? object.regionLosses.map((e: any) => RegionLoss.fromJSON(e))
+        : globalThis.Array.isArray(object?.region_losses)
+        ? object.region_losses.map((e: any) => RegionLoss.fromJSON(e))
+        : [],
+      buckets: globalThis.Array.isArray(object?.buckets)
+        ? object.buckets.map((e: any) => BucketCopies.fromJSON(e))
+        : [],
     };
   },
 
@@ -1220,6 +1964,12 @@ export const ChangePlan: MessageFns<ChangePlan> = {
     if (message.notes?.length) {
       obj.notes = message.notes;
     }
+    if (message.regionLosses?.length) {
+      obj.regionLosses = message.regionLosses.map((e) => RegionLoss.toJSON(e));
+    }
+    if (message.buckets?.length) {
+      obj.buckets = message.buckets.map((e) => BucketCopies.toJSON(e));
+    }
     return obj;
   },
 
@@ -1234,6 +1984,8 @@ export const ChangePlan: MessageFns<ChangePlan> = {
     message.copies = object.copies ?? 0;
     message.members = object.members?.map((e) => PlannedMember.fromPartial(e)) || [];
     message.notes = object.notes?.map((e) => e) || [];
+    message.regionLosses = object.regionLosses?.map((e) => RegionLoss.fromPartial(e)) || [];
+    message.buckets = object.buckets?.map((e) => BucketCopies.fromPartial(e)) || [];
     return message;
   },
 };
@@ -1441,13 +2193,16 @@ export const ApplyChangeRequest: MessageFns<ApplyChangeRequest> = {
 };
 
 function createBaseApplyChangeResponse(): ApplyChangeResponse {
-  return { mapNumber: 0 };
+  return { mapNumber: 0, isComplete: undefined };
 }
 
 export const ApplyChangeResponse: MessageFns<ApplyChangeResponse> = {
   encode(message: ApplyChangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.mapNumber !== 0) {
       writer.uint32(8).uint64(message.mapNumber);
+    }
+    if (message.isComplete !== undefined) {
+      writer.uint32(16).bool(message.isComplete);
     }
     return writer;
   },
@@ -1473,6 +2228,14 @@ export const ApplyChangeResponse: MessageFns<ApplyChangeResponse> = {
             message.mapNumber = longToNumber(reader.uint64());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isComplete = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1492,6 +2255,11 @@ export const ApplyChangeResponse: MessageFns<ApplyChangeResponse> = {
         : isSet(object.map_number)
         ? globalThis.Number(object.map_number)
         : 0,
+      isComplete: isSet(object.isComplete)
+        ? globalThis.Boolean(object.isComplete)
+        : isSet(object.is_complete)
+        ? globalThis.Boolean(object.is_complete)
+        : undefined,
     };
   },
 
@@ -1499,6 +2267,9 @@ export const ApplyChangeResponse: MessageFns<ApplyChangeResponse> = {
     const obj: any = {};
     if (message.mapNumber !== 0) {
       obj.mapNumber = Math.round(message.mapNumber);
+    }
+    if (message.isComplete !== undefined) {
+      obj.isComplete = message.isComplete;
     }
     return obj;
   },
@@ -1509,6 +2280,7 @@ export const ApplyChangeResponse: MessageFns<ApplyChangeResponse> = {
   fromPartial(object: DeepPartial<ApplyChangeResponse>): ApplyChangeResponse {
     const message = createBaseApplyChangeResponse();
     message.mapNumber = object.mapNumber ?? 0;
+    message.isComplete = object.isComplete ?? undefined;
     return message;
   },
 };
@@ -1654,7 +2426,7 @@ export const AbortChangeResponse: MessageFns<AbortChangeResponse> = {
 };
 
 function createBaseRecoverClusterRequest(): RecoverClusterRequest {
-  return { lost: [], confirm: "" };
+  return { lost: [], confirm: "", lostRegions: [] };
 }
 
 export const RecoverClusterRequest: MessageFns<RecoverClusterRequest> = {
@@ -1664,6 +2436,9 @@ export const RecoverClusterRequest: MessageFns<RecoverClusterRequest> = {
     }
     if (message.confirm !== "") {
       writer.uint32(18).string(message.confirm);
+    }
+    for (const v of message.lostRegions) {
+      writer.uint32(26).string(v!);
     }
     return writer;
   },
@@ -1697,6 +2472,14 @@ export const RecoverClusterRequest: MessageFns<RecoverClusterRequest> = {
             message.confirm = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.lostRegions.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1713,6 +2496,11 @@ export const RecoverClusterRequest: MessageFns<RecoverClusterRequest> = {
     return {
       lost: globalThis.Array.isArray(object?.lost) ? object.lost.map((e: any) => globalThis.String(e)) : [],
       confirm: isSet(object.confirm) ? globalThis.String(object.confirm) : "",
+      lostRegions: globalThis.Array.isArray(object?.lostRegions)
+        ? object.lostRegions.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.lost_regions)
+        ? object.lost_regions.map((e: any) => globalThis.String(e))
+        : [],
     };
   },
 
@@ -1724,6 +2512,9 @@ export const RecoverClusterRequest: MessageFns<RecoverClusterRequest> = {
     if (message.confirm !== "") {
       obj.confirm = message.confirm;
     }
+    if (message.lostRegions?.length) {
+      obj.lostRegions = message.lostRegions;
+    }
     return obj;
   },
 
@@ -1734,6 +2525,7 @@ export const RecoverClusterRequest: MessageFns<RecoverClusterRequest> = {
     const message = createBaseRecoverClusterRequest();
     message.lost = object.lost?.map((e) => e) || [];
     message.confirm = object.confirm ?? "";
+    message.lostRegions = object.lostRegions?.map((e) => e) || [];
     return message;
   },
 };
@@ -2021,7 +2813,15 @@ export const GetClusterStatusResponse: MessageFns<GetClusterStatusResponse> = {
 };
 
 function createBaseClusterStatus(): ClusterStatus {
-  return { clusterId: "", mapNumber: 0, members: [], change: undefined, waitsFor: [], droppedBuckets: [] };
+  return {
+    clusterId: "",
+    mapNumber: 0,
+    members: [],
+    change: undefined,
+    waitsFor: [],
+    droppedBuckets: [],
+    regionLosses: [],
+  };
 }
 
 export const ClusterStatus: MessageFns<ClusterStatus> = {
@@ -2043,6 +2843,9 @@ export const ClusterStatus: MessageFns<ClusterStatus> = {
     }
     for (const v of message.droppedBuckets) {
       writer.uint32(50).string(v!);
+    }
+    for (const v of message.regionLosses) {
+      RegionLoss.encode(v!, writer.uint32(58).fork()).join();
     }
     return writer;
   },
@@ -2108,6 +2911,14 @@ export const ClusterStatus: MessageFns<ClusterStatus> = {
             message.droppedBuckets.push(reader.string());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.regionLosses.push(RegionLoss.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2146,6 +2957,11 @@ export const ClusterStatus: MessageFns<ClusterStatus> = {
         : globalThis.Array.isArray(object?.dropped_buckets)
         ? object.dropped_buckets.map((e: any) => globalThis.String(e))
         : [],
+      regionLosses: globalThis.Array.isArray(object?.regionLosses)
+        ? object.regionLosses.map((e: any) => RegionLoss.fromJSON(e))
+        : globalThis.Array.isArray(object?.region_losses)
+        ? object.region_losses.map((e: any) => RegionLoss.fromJSON(e))
+        : [],
     };
   },
 
@@ -2169,6 +2985,9 @@ export const ClusterStatus: MessageFns<ClusterStatus> = {
     if (message.droppedBuckets?.length) {
       obj.droppedBuckets = message.droppedBuckets;
     }
+    if (message.regionLosses?.length) {
+      obj.regionLosses = message.regionLosses.map((e) => RegionLoss.toJSON(e));
+    }
     return obj;
   },
 
@@ -2185,6 +3004,7 @@ export const ClusterStatus: MessageFns<ClusterStatus> = {
       : undefined;
     message.waitsFor = object.waitsFor?.map((e) => e) || [];
     message.droppedBuckets = object.droppedBuckets?.map((e) => e) || [];
+    message.regionLosses = object.regionLosses?.map((e) => RegionLoss.fromPartial(e)) || [];
     return message;
   },
 };
@@ -2200,6 +3020,7 @@ function createBaseClusterMember(): ClusterMember {
     ownedFraction: 0,
     decides: false,
     progress: undefined,
+    region: undefined,
   };
 }
 
@@ -2231,6 +3052,9 @@ export const ClusterMember: MessageFns<ClusterMember> = {
     }
     if (message.progress !== undefined) {
       MemberProgress.encode(message.progress, writer.uint32(74).fork()).join();
+    }
+    if (message.region !== undefined) {
+      writer.uint32(82).string(message.region);
     }
     return writer;
   },
@@ -2320,6 +3144,14 @@ export const ClusterMember: MessageFns<ClusterMember> = {
             message.progress = MemberProgress.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2351,6 +3183,7 @@ export const ClusterMember: MessageFns<ClusterMember> = {
         : 0,
       decides: isSet(object.decides) ? globalThis.Boolean(object.decides) : false,
       progress: isSet(object.progress) ? MemberProgress.fromJSON(object.progress) : undefined,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -2383,6 +3216,9 @@ export const ClusterMember: MessageFns<ClusterMember> = {
     if (message.progress !== undefined) {
       obj.progress = MemberProgress.toJSON(message.progress);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -2402,6 +3238,7 @@ export const ClusterMember: MessageFns<ClusterMember> = {
     message.progress = (object.progress !== undefined && object.progress !== null)
       ? MemberProgress.fromPartial(object.progress)
       : undefined;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
@@ -2685,7 +3522,7 @@ export const ClusterChange: MessageFns<ClusterChange> = {
 };
 
 function createBaseBucketCopies(): BucketCopies {
-  return { name: "", copiesBefore: 0, copiesAfter: 0 };
+  return { name: "", copiesBefore: 0, copiesAfter: 0, regionsBefore: undefined, regionsAfter: undefined };
 }
 
 export const BucketCopies: MessageFns<BucketCopies> = {
@@ -2698,6 +3535,12 @@ export const BucketCopies: MessageFns<BucketCopies> = {
     }
     if (message.copiesAfter !== 0) {
       writer.uint32(24).uint32(message.copiesAfter);
+    }
+    if (message.regionsBefore !== undefined) {
+      RegionCopies.encode(message.regionsBefore, writer.uint32(34).fork()).join();
+    }
+    if (message.regionsAfter !== undefined) {
+      RegionCopies.encode(message.regionsAfter, writer.uint32(42).fork()).join();
     }
     return writer;
   },
@@ -2739,6 +3582,22 @@ export const BucketCopies: MessageFns<BucketCopies> = {
             message.copiesAfter = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.regionsBefore = RegionCopies.decode(reader, reader.uint32());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.regionsAfter = RegionCopies.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2764,6 +3623,16 @@ export const BucketCopies: MessageFns<BucketCopies> = {
         : isSet(object.copies_after)
         ? globalThis.Number(object.copies_after)
         : 0,
+      regionsBefore: isSet(object.regionsBefore)
+        ? RegionCopies.fromJSON(object.regionsBefore)
+        : isSet(object.regions_before)
+        ? RegionCopies.fromJSON(object.regions_before)
+        : undefined,
+      regionsAfter: isSet(object.regionsAfter)
+        ? RegionCopies.fromJSON(object.regionsAfter)
+        : isSet(object.regions_after)
+        ? RegionCopies.fromJSON(object.regions_after)
+        : undefined,
     };
   },
 
@@ -2778,6 +3647,12 @@ export const BucketCopies: MessageFns<BucketCopies> = {
     if (message.copiesAfter !== 0) {
       obj.copiesAfter = Math.round(message.copiesAfter);
     }
+    if (message.regionsBefore !== undefined) {
+      obj.regionsBefore = RegionCopies.toJSON(message.regionsBefore);
+    }
+    if (message.regionsAfter !== undefined) {
+      obj.regionsAfter = RegionCopies.toJSON(message.regionsAfter);
+    }
     return obj;
   },
 
@@ -2789,6 +3664,12 @@ export const BucketCopies: MessageFns<BucketCopies> = {
     message.name = object.name ?? "";
     message.copiesBefore = object.copiesBefore ?? 0;
     message.copiesAfter = object.copiesAfter ?? 0;
+    message.regionsBefore = (object.regionsBefore !== undefined && object.regionsBefore !== null)
+      ? RegionCopies.fromPartial(object.regionsBefore)
+      : undefined;
+    message.regionsAfter = (object.regionsAfter !== undefined && object.regionsAfter !== null)
+      ? RegionCopies.fromPartial(object.regionsAfter)
+      : undefined;
     return message;
   },
 };

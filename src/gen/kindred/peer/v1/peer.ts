@@ -116,6 +116,8 @@ export interface WaitRequest {
   diskFree: number;
   /** The node's release, for display. */
   softwareVersion: string;
+  /** The node's region, if it has one. */
+  region?: string | undefined;
 }
 
 /** An update for a waiting node. */
@@ -1584,6 +1586,7 @@ function createBaseWaitRequest(): WaitRequest {
     weight: 0,
     diskFree: 0,
     softwareVersion: "",
+    region: undefined,
   };
 }
 
@@ -1618,6 +1621,9 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     }
     if (message.softwareVersion !== "") {
       writer.uint32(82).string(message.softwareVersion);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(90).string(message.region);
     }
     return writer;
   },
@@ -1715,6 +1721,14 @@ export const WaitRequest: MessageFns<WaitRequest> = {
             message.softwareVersion = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1767,6 +1781,7 @@ export const WaitRequest: MessageFns<WaitRequest> = {
         : isSet(object.software_version)
         ? globalThis.String(object.software_version)
         : "",
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -1802,6 +1817,9 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     if (message.softwareVersion !== "") {
       obj.softwareVersion = message.softwareVersion;
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -1820,6 +1838,7 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     message.weight = object.weight ?? 0;
     message.diskFree = object.diskFree ?? 0;
     message.softwareVersion = object.softwareVersion ?? "";
+    message.region = object.region ?? undefined;
     return message;
   },
 };

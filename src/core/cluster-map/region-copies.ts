@@ -1,0 +1,76 @@
+/** The rules for a bucket's copies in a cluster with regions. Plans and bucket changes share them. */
+
+import type { Bucket } from '../layout/bucket.ts';
+import { copiesMax } from '../layout/owner-class.ts';
+import { lastClassOf, splitClasses } from '../layout/region-classes.ts';
+import {
+  leaderRegionOf,
+  type RegionCopies,
+  regionsOf,
+  replicationOf,
+  undersizedRegion,
+} from '../layout/regions.ts';
+import { type Arrangement, type ClusterMap, type MapMember, targetOf } from './cluster-map.ts';
+
+/** Returns the bucket with new copies. A linearizable bucket keeps its leaders in their region if it still has copies there. */
+export function withCopies(bucket: Bucket, copies: RegionCopies): Bucket {
+  const { leaderRegion, ...rest } = bucket;
+  const changed = { ...rest, ...replicationOf(copies) };
+  const leading = bucket.conflictPolicy === 'linearizable' ? leaderRegionOf(bucket) : undefined;
+  if (leading === undefined || changed.copies?.[leading] === undefined) return changed;
+  // Name the region only if necessary, because that moves the ordinary buckets of the same class to a new class.
+  const isImplied = leaderRegion === undefined && leaderRegionOf(changed) === leading;
+  return isImplied ? changed : { ...changed, leaderRegion: leading };
+}
+
+/** Returns true if the operator must choose the bucket's default level, because QUORUM starts to wait for another region. */
+export function gainsSecondRegion(before: Bucket, after: Bucket): boolean {
+  const regionsIn = ({ copies = {} }: Bucket): number => Object.keys(copies).length;
+  return after.conflictPolicy !== 'linearizable' && regionsIn(before) === 1 && regionsIn(after) > 1;
+}
+
+/** Returns an error message if the bucket's copies are invalid, or if the members can't hold them. */
+export function regionCopiesProblem(bucket: Bucket, members: readonly MapMember[]): string | undefined {
+  const { name, replication, copies = {}, leaderRegion } = bucket;
+  if (replication < 1)
+    return `bucket ${name} would have no copies left; give it copies in another region with --copies, or delete it first`;
+  if (replication > copiesMax)
+    return `bucket ${name} would have ${replication} copies, but the limit is ${copiesMax}`;
+  const small = undersizedRegion(copies, members);
+  if (small?.members === 0)
+    return `bucket ${name} needs members in ${small.region}, but the regions would be ${regionsOf(members).join(', ')}; add members in ${small.region}, or change the bucket's copies`;
+  if (small !== undefined)
+    return `bucket ${name} needs ${small.copies} members in ${small.region}, which would have only ${small.members}; add members, or use fewer copies`;
+  if (leaderRegion !== undefined && copies[leaderRegion] === undefined)
+    return `bucket ${name} has no copies in its leader region, ${leaderRegion}`;
+  const level = [bucket.readLevel, bucket.writeLevel].find(
+    (each) => (each === 'two' && replication < 2) || (each === 'three' && replication < 3),
+  );
+  return (
+    level &&
+    `bucket ${name} would have too few copies for its default level, ${level}; change that level first`
+  );
+}
+
+/** Splits the owner classes whose buckets get different copies in `next`. Returns an error message if that's impossible. */
+export function withSplitClasses(
+  { lastClass }: Pick<ClusterMap, 'lastClass'>,
+  present: Arrangement,
+  next: Arrangement,
+): { readonly present: Arrangement; readonly next: Arrangement } | string {
+  const split = splitClasses(present.buckets, next.buckets, lastClassOf(present.buckets, lastClass));
+  if (split.kind === 'inseparable')
+    return `the linearizable buckets ${split.buckets.join(', ')} share their leaders, so they must keep the same copies and leader region; change all of them in one "kindred cluster plan"`;
+  return { present: { ...present, buckets: split.present }, next: { ...next, buckets: split.next } };
+}
+
+/**
+ * Returns the region for a bucket that has a replication factor instead of copies. This is the region that the cluster had before it
+ * gained others or, failing that, the one with the most copies of the `default` bucket.
+ */
+export function firstRegionOf(map: Pick<ClusterMap, 'present' | 'change' | 'firstRegion'>): string {
+  const { members, buckets } = targetOf(map);
+  if (map.firstRegion !== undefined && regionsOf(members).includes(map.firstRegion)) return map.firstRegion;
+  const copies = Object.entries(buckets.find(({ name }) => name === 'default')?.copies ?? {});
+  return copies.sort(([, a], [, b]) => b - a)[0]?.[0] as string;
+}

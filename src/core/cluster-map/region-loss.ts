@@ -1,0 +1,53 @@
+/** Determines what the permanent loss of each region would mean for the buckets and the cluster map. */
+
+import { quorumOf } from '../coordinator/consistency-level.ts';
+import type { NodeId } from '../identity.ts';
+import type { Bucket } from '../layout/bucket.ts';
+import { regionsOf } from '../layout/regions.ts';
+import type { Arrangement, ClusterMap, VoterEntry } from './cluster-map.ts';
+import { chooseVoters } from './paxos/voters.ts';
+
+/** The fields are documented under `RegionLoss` in cluster.proto. */
+export interface RegionLoss {
+  readonly region: string;
+  readonly needsRecovery: boolean;
+  readonly unaffectedBuckets: string[];
+  readonly availableBuckets: string[];
+  readonly durableBuckets: string[];
+  readonly minorityBuckets: string[];
+  readonly lostBuckets: string[];
+}
+
+/** `voters` is empty for map 1, where a majority of the members must remain. The result is empty if there are no regions. */
+export function regionLosses({ members, buckets }: Arrangement, voters: readonly VoterEntry[]): RegionLoss[] {
+  const voting = members.filter(({ id }) => voters.length === 0 || voters.some(({ node }) => node === id));
+  return regionsOf(members).map((region) => {
+    const named = (fate: Fate): string[] =>
+      buckets.filter((bucket) => fateOf(bucket, region) === fate).map(({ name }) => name);
+    return {
+      region,
+      needsRecovery: voting.filter((member) => member.region !== region).length < quorumOf(voting.length),
+      unaffectedBuckets: named('unaffected'),
+      availableBuckets: named('available'),
+      durableBuckets: named('durable'),
+      minorityBuckets: named('minority'),
+      lostBuckets: named('lost'),
+    };
+  });
+}
+
+type Fate = 'unaffected' | 'available' | 'durable' | 'minority' | 'lost';
+
+function fateOf({ replication, copies }: Bucket, region: string): Fate {
+  const lost = copies?.[region] ?? 0;
+  if (lost === 0) return 'unaffected';
+  if (lost === replication) return 'lost';
+  if (lost >= quorumOf(replication)) return 'minority';
+  return replication - lost >= quorumOf(replication) ? 'available' : 'durable';
+}
+
+/** Returns the losses after a change to `next`, with the voters that the cluster chooses if all members are up. */
+export function plannedLosses({ deciders: before }: ClusterMap, next: Arrangement): RegionLoss[] {
+  const storeOf = (id: NodeId): number => before.find(({ node }) => node === id)?.store ?? 1;
+  return regionLosses(next, chooseVoters({ members: next.members, before, storeOf, lost: [] }));
+}
