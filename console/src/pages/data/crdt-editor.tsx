@@ -3,13 +3,13 @@
 import { useMutation } from '@tanstack/react-query';
 import { Minus, Pencil, Plus, Trash2 } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
+import { Attempts } from '../../api/attempts.ts';
 import type { MergedValue } from '../../gen/kindred/v1/types_pb.ts';
 import { keyText } from '../../text/bytes.ts';
 import { Button, IconButton } from '../../ui/button.tsx';
 import { type CrdtControls, CrdtTree, type CrdtType, crdtTypeNames } from '../../ui/crdt-tree.tsx';
 import { Field } from '../../ui/field.tsx';
 import { WriteFailure } from '../../ui/states.tsx';
-import { Attempts } from './attempts.ts';
 import { type ChangeDraft, type ChangeInit, changeOf } from './crdt-change.ts';
 import { type DialogEvents, WriteDialog } from './write-dialog.tsx';
 import { type Target, updateCrdt } from './writes.ts';
@@ -39,8 +39,12 @@ interface CrdtEditorProps {
 
 export function CrdtEditor({ target, value, onWritten }: CrdtEditorProps): ReactElement {
   const [opened, setOpened] = useState<Opened>();
+  // A mutation reports only its latest call, but an earlier click can fail after a later one has succeeded.
+  const [failure, setFailure] = useState<Error>();
   const quick = useMutation({
     mutationFn: (change: ChangeInit) => new Attempts().run([], () => updateCrdt(target, change)),
+    onMutate: () => setFailure(undefined),
+    onError: (error) => setFailure(error),
     onSuccess: () => onWritten(),
   });
   const events = { onWritten: () => onWritten(), onClose: () => setOpened(undefined) };
@@ -74,7 +78,7 @@ export function CrdtEditor({ target, value, onWritten }: CrdtEditorProps): React
   return (
     <>
       <CrdtTree value={value} controls={controls} />
-      {quick.isError && <WriteFailure error={quick.error} />}
+      {failure !== undefined && <WriteFailure error={failure} />}
       <div>
         <Button small icon={Plus} onClick={() => setOpened({ target, draft: newChange, isNew: true })}>
           Add a field

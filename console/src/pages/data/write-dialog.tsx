@@ -1,7 +1,7 @@
 import { type ReactElement, type ReactNode, useState } from 'react';
+import { Attempts, type Write } from '../../api/attempts.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
-import { Attempts, type Write } from './attempts.ts';
 import { ttlMsOf } from './draft.ts';
 
 export interface DialogEvents {
@@ -23,9 +23,11 @@ interface WriteDialogProps extends DialogEvents {
 
 export function WriteDialog({ inputs, prepare, onWritten, ...dialog }: WriteDialogProps): ReactElement {
   const [attempts] = useState(() => new Attempts());
+  const [initial] = useState(inputs);
   return (
     <ActionDialog
       {...dialog}
+      hasChanges={inputs.some((input, index) => input !== initial[index])}
       disabled={prepare === undefined}
       run={async () => prepare && onWritten(await attempts.run(inputs, prepare))}
     />
