@@ -24,6 +24,8 @@ export interface ProblemDocument {
   readonly safeToRetry: boolean;
   readonly retryAfterMs: number | undefined;
   readonly field: string | undefined;
+  /** The region that has too few replicas for the level. */
+  readonly region: string | undefined;
 }
 
 export interface Problem {
@@ -138,6 +140,7 @@ export function problemOf(
     safeToRetry: detail?.safeToRetry ?? !isWrite,
     retryAfterMs,
     field: detail?.field || undefined,
+    region: detail?.region,
   };
   return { status: httpStatus, headers, document };
 }

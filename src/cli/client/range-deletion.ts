@@ -20,6 +20,7 @@ export interface RangeDeletionFlags extends WriteFlags, ConditionFlags, RangeFla
   readonly wholeGroup?: boolean;
   readonly wholeBucket?: boolean;
   readonly dryRun?: boolean;
+  readonly local?: boolean;
   readonly writtenBefore?: string;
   readonly keysPerSecond?: number;
 }
@@ -112,6 +113,7 @@ function requestOf(flags: RangeDeletionFlags): StartDeleteRequest {
     range: rangeOf(flags),
     wholeBucket: flags.wholeBucket ?? false,
     dryRun: flags.dryRun ?? false,
+    local: flags.local,
     keysPerSecondMax: flags.keysPerSecond ?? 0,
     writtenBefore: writtenBefore === undefined ? undefined : timeOf(writtenBefore),
   });
@@ -141,6 +143,7 @@ function restartCommand(flags: RangeDeletionFlags, startedAt: Timestamp | undefi
       'base64',
       'hex',
       'keysPerSecond',
+      'local',
     ),
     ...(flags.dryRun === true ? ['--dry-run'] : ['--written-before', since]),
   );

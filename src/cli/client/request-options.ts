@@ -171,6 +171,14 @@ export function levelOption(description: string, names: readonly string[]): Opti
   );
 }
 
+/** Creates `--local`, for bulk commands that use EACH_QUORUM by default. */
+export function localOption(): Option {
+  return new Option(
+    '--local',
+    "use only the replicas in the node's region, which may lack recent writes from other regions (default: a majority in every region)",
+  );
+}
+
 export function durabilityOption(description: string): Option {
   return new Option('--durability <mode>', description).choices(Object.keys(durabilities));
 }
@@ -408,7 +416,7 @@ export function strengthOf(
   return { $case: 'consistency', value: levelOf(flags.level, LEVEL_NAMES, '--level') };
 }
 
-function levelOf(name: string, allowed: readonly string[], flag: string): ConsistencyLevel {
+export function levelOf(name: string, allowed: readonly string[], flag: string): ConsistencyLevel {
   if (!allowed.includes(name)) throw new UsageError(`${flag} "${name}" must be one of ${allowed.join(', ')}`);
   const constant = `CONSISTENCY_LEVEL_${name.replace('-', '_').toUpperCase()}`;
   return ConsistencyLevel[constant as keyof typeof ConsistencyLevel];

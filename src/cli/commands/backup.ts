@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { addConnectionOptions } from '../client/request-options.ts';
+import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { openBackup, runBackup } from '../export/backup-run.ts';
 import { recordsText } from '../output/progress-line.ts';
-import { clusterCommand } from '../output/suggested-command.ts';
+import { clusterCommand, optionWords } from '../output/suggested-command.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 export function addBackupCommand(program: Command, context: CommandContext): void {
@@ -17,10 +17,15 @@ export function addBackupCommand(program: Command, context: CommandContext): voi
           'backup, run the command again with the same directory.',
       )
       .argument('<directory>', 'new or empty directory'),
-  ).action(clientAction(context, backUp));
+  )
+    .addOption(localOption())
+    .action(clientAction(context, backUp));
 }
 
-async function backUp(run: CommandRun, directory: string): Promise<number> {
+async function backUp(
+  run: CommandRun<ConnectionFlags & { readonly local?: boolean }>,
+  directory: string,
+): Promise<number> {
   const { client, flags } = run;
   const notes: string[] = [];
   const note = (text: string): void => {
@@ -30,6 +35,7 @@ async function backUp(run: CommandRun, directory: string): Promise<number> {
   const opened = await openBackup(client, directory, note);
   const manifest = await runBackup(client, directory, opened, {
     signal: run.catchInterrupt(),
+    local: flags.local,
     note,
     onProgress: (bucket, fraction, records) =>
       run.progress.show(() => `${bucket}: ${Math.floor(fraction * 100)}%, ${recordsText(records)}`),
@@ -46,6 +52,9 @@ async function backUp(run: CommandRun, directory: string): Promise<number> {
   run.print({ cluster, directory, begun, finished, buckets, notes }, lines.join(''));
   if (access === null)
     run.note('the backup omits roles and identities, which require the administer permission on all buckets');
-  if (finished === null) run.note(`interrupted. To resume: ${clusterCommand(flags, 'backup', directory)}`);
+  if (finished === null)
+    run.note(
+      `interrupted. To resume: ${clusterCommand(flags, 'backup', directory, ...optionWords(flags, 'local'))}`,
+    );
   return finished === null ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }

@@ -1,11 +1,12 @@
 import { rm } from 'node:fs/promises';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
+import { BucketServiceDefinition, ConflictPolicy } from '../../gen/kindred/v1/bucket.ts';
 import { ScanRequest, ScanRequest_Content } from '../../gen/kindred/v1/kv.ts';
 import { ConflictMode, ConsistencyLevel, KeyRange } from '../../gen/kindred/v1/types.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { clusterTopology } from '../client/cluster-nodes.ts';
-import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
+import { addConnectionOptions, type ConnectionFlags, localOption } from '../client/request-options.ts';
 import { resumedScan } from '../client/resumed-stream.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { exportRange } from '../export/export-stream.ts';
@@ -30,6 +31,7 @@ interface ExportFlags extends ConnectionFlags {
   readonly format: 'records' | PlainOptions['format'];
   readonly base64?: boolean;
   readonly onConflict?: 'latest';
+  readonly local?: boolean;
   readonly output?: string;
   readonly prefix?: string;
   readonly resume?: string;
@@ -90,6 +92,7 @@ export function addExportCommand(program: Command, context: CommandContext): voi
       'file to create, compressed if its name ends in .gz (default: standard output)',
     )
     .option('--prefix <text>', 'export only keys that start with this prefix')
+    .addOption(localOption())
     .option('--resume <state>', 'resume an interrupted export, using the state that it printed')
     .action(clientAction(context, runExport));
 }
@@ -130,9 +133,7 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
         plain === undefined ? `${headerLine(await headerOf(client, bucket))}\n` : plainHeader(plain),
       );
     const parts =
-      plain === undefined
-        ? recordParts(client, state, interrupted)
-        : plainParts(run, state, plain, interrupted);
+      plain === undefined ? recordParts(run, state, interrupted) : plainParts(run, state, plain, interrupted);
     for await (const { lines, changes, resumeToken, progress, done } of parts) {
       if (lines.length > 0) await file.write(`${lines.join('\n')}\n`);
       state = { ...state, ...changes, token: Buffer.from(resumeToken).toString('base64') };
@@ -160,12 +161,12 @@ function requestOf({ bucket, prefix, token }: ExportState): { range: KeyRange; r
 }
 
 async function* recordParts(
-  client: ClusterClient,
+  { client, flags }: CommandRun<ExportFlags>,
   state: ExportState,
   signal: AbortSignal,
 ): AsyncGenerator<ExportPart> {
   let sum: RecordSum = { records: state.records, crc32: state.crc32 };
-  for await (const part of exportRange(client, requestOf(state), signal)) {
+  for await (const part of exportRange(client, { ...requestOf(state), local: flags.local }, signal)) {
     const lines = part.records.map(recordLine);
     for (const line of lines) sum = withRecord(sum, line);
     yield { ...part, lines, changes: sum };
@@ -183,7 +184,7 @@ async function* plainParts(
     content: ScanRequest_Content.CONTENT_VERSIONS,
     options: {
       // A bucket's default read level may be ONE, but an export must include every acknowledged write.
-      strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM },
+      strength: { $case: 'consistency', value: await plainLevelOf(run, state.bucket) },
       onConflict:
         run.flags.onConflict === 'latest'
           ? ConflictMode.CONFLICT_MODE_PICK_LATEST
@@ -206,6 +207,22 @@ async function* plainParts(
     const changes = { records, warnings: { ...warnings } };
     yield { lines, changes, resumeToken, progress: progress?.fraction ?? 0, done };
   }
+}
+
+/** Returns the level that `Export` would use. A linearizable bucket accepts neither of the regional levels. */
+async function plainLevelOf(
+  { client, flags }: CommandRun<ExportFlags>,
+  name: string,
+): Promise<ConsistencyLevel> {
+  const hasRegions =
+    (await clusterTopology(client))?.nodes.some(({ datacenter }) => datacenter !== '') === true;
+  if (!hasRegions) return ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
+  const { bucket } = await client.query(BucketServiceDefinition, 'getBucket', { name });
+  if (bucket?.conflictPolicy === ConflictPolicy.CONFLICT_POLICY_LINEARIZABLE)
+    return ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
+  return flags.local === true
+    ? ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM
+    : ConsistencyLevel.CONSISTENCY_LEVEL_EACH_QUORUM;
 }
 
 async function headerOf(client: ClusterClient, bucket: string): Promise<Parameters<typeof headerLine>[0]> {
@@ -237,7 +254,7 @@ async function printResumeCommand(state: ExportState, flags: ExportFlags, termin
   const options = [
     ...optionWords(flags, 'prefix'),
     ...plainArguments(flags),
-    ...optionWords(flags, 'output'),
+    ...optionWords(flags, 'local', 'output'),
   ];
   const command = clusterCommand(flags, 'export', state.bucket, ...options, '--resume', text);
   const appended = flags.output === undefined ? ' >> FILE' : '';

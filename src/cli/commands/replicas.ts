@@ -33,20 +33,23 @@ async function locate(run: CommandRun<KeyFlags>, keyText: string): Promise<void>
   const key = keyOf(keyText, run.flags);
   const response = await run.client.query(TopologyServiceDefinition, 'locate', { key });
   const { token, topologyEpoch: layoutVersion } = response;
-  const replicas = response.replicas.map(({ nodeId, home, state }) => ({
+  const replicas = response.replicas.map(({ nodeId, home, state, region }) => ({
     node: nodeId,
     home,
     state: nodeStateText(state),
+    region,
   }));
-  const rows = replicas.map(({ node, home, state }, index) => [
+  const rows = replicas.map(({ node, home, state, region }, index) => [
     String(index + 1),
     node,
+    ...(region === undefined ? [] : [region]),
     home ? 'replica' : 'fallback',
     state,
   ]);
+  const heads = ['#', 'node', ...(replicas[0]?.region === undefined ? [] : ['region']), 'role', 'state'];
   run.print(
     { key: keyJson(key), token, layoutVersion, replicas },
-    `token ${token}, map version ${layoutVersion}\n${plainTable(['#', 'node', 'role', 'state'], rows)}`,
+    `token ${token}, map version ${layoutVersion}\n${plainTable(heads, rows)}`,
   );
 }
 

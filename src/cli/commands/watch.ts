@@ -3,7 +3,16 @@ import type { GetResponse } from '../../gen/kindred/v1/kv.ts';
 import { Key } from '../../gen/kindred/v1/types.ts';
 import { WatchRequest, type WatchResponse, WatchServiceDefinition } from '../../gen/kindred/v1/watch.ts';
 import type { CallFailure } from '../client/failure.ts';
-import { addKeyOptions, type KeyFlags, keyOf, parseCount, rangeOf } from '../client/request-options.ts';
+import {
+  addKeyOptions,
+  type KeyFlags,
+  keyOf,
+  levelOf,
+  levelOption,
+  parseCount,
+  READ_LEVEL_NAMES,
+  rangeOf,
+} from '../client/request-options.ts';
 import { resumedStream } from '../client/resumed-stream.ts';
 import { parseBase64, previewBytes, toBase64Url } from '../output/bytes-text.ts';
 import {
@@ -21,6 +30,7 @@ import { type CommandContext, type CommandRun, clientAction } from '../run-comma
 interface WatchFlags extends KeyFlags {
   readonly prefix?: string;
   readonly includeCurrent?: boolean;
+  readonly level?: string;
   readonly resume?: string;
   readonly count?: number;
 }
@@ -39,6 +49,12 @@ export function addWatchCommand(program: Command, context: CommandContext): void
       )
       .option('--prefix <prefix>', 'watch the keys that start with this prefix')
       .option('--include-current', 'print the current values before the changes')
+      .addOption(
+        levelOption(
+          "read level that the watch catches up with; a local level never waits for another region (default: the bucket's setting)",
+          READ_LEVEL_NAMES,
+        ),
+      )
       .addOption(new Option('--count <count>', 'stop after this many changes').argParser(parseCount))
       .option('--resume <token>', 'continue from the resume token of an earlier watch of the same keys'),
   ).action(clientAction(context, watch));
@@ -50,6 +66,7 @@ async function watch(run: CommandRun<WatchFlags>, keyArgument: string | undefine
     target: targetOf(keyArgument, flags),
     resumeToken: parseBase64(flags.resume ?? '', '--resume'),
     includeCurrent: flags.includeCurrent ?? false,
+    consistency: flags.level === undefined ? undefined : levelOf(flags.level, READ_LEVEL_NAMES, '--level'),
   });
   const stop = run.catchInterrupt();
   stop.addEventListener('abort', () => {
@@ -94,7 +111,7 @@ function printMessage({ flags, terminal }: CommandRun<WatchFlags>, message: Watc
 
 function resumeCommand(key: string | undefined, flags: WatchFlags, token: Uint8Array): string {
   const target = [...(key === undefined ? optionWords(flags, 'prefix') : [key]), ...bucketWords(flags)];
-  const others = optionWords(flags, 'base64', 'hex', 'includeCurrent');
+  const others = optionWords(flags, 'base64', 'hex', 'includeCurrent', 'level');
   return clusterCommand(flags, 'watch', ...target, ...others, '--resume', toBase64Url(token));
 }
 

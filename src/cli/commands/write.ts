@@ -15,6 +15,7 @@ import {
   collect,
   conditionOf,
   keyOf,
+  localOption,
   parseContext,
   valueBytesOf,
   type WriteFlags,
@@ -102,6 +103,7 @@ function addDeleteCommand(program: Command, context: CommandContext): void {
         "maximum deletion rate (default: the node's setting)",
       ).argParser(wholeNumber(1, UINT32_MAX)),
     )
+    .addOption(localOption())
     .action(clientAction(context, deleteKeys));
 }
 
@@ -176,6 +178,8 @@ export function sendWrite<Response>(
 function checkIsOneKey(flags: RangeDeletionFlags): void {
   const { prefix, start, end, wholeGroup, wholeBucket, dryRun, writtenBefore, keysPerSecond } = flags;
   const ofRange = [prefix, start, end, wholeGroup, wholeBucket, dryRun, writtenBefore, keysPerSecond];
+  if (flags.local === true)
+    throw new UsageError('--local applies to a range. To delete a key locally, use --level local-quorum');
   if (ofRange.every((option) => option === undefined)) return;
   throw new UsageError('KEY and range options cannot be used together');
 }

@@ -24,6 +24,8 @@ import { isOutdated } from './retry-budget.ts';
 
 export interface BackupOptions {
   readonly signal: AbortSignal;
+  /** See `ExportRequest.local`. */
+  readonly local?: boolean | undefined;
   readonly note: (text: string) => void;
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
 }
@@ -160,7 +162,7 @@ async function writeFile(
   directory: string,
   { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
   bucket: BackupBucket,
-  { signal, note, onProgress }: BackupOptions,
+  { signal, local, note, onProgress }: BackupOptions,
 ): Promise<BackupBucket> {
   const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
   const path = join(directory, name);
@@ -177,7 +179,7 @@ async function writeFile(
   );
   try {
     const range = { bucket: bucket.name, prefix: noBytes, start: noBytes, end: noBytes };
-    const request = { range, resumeToken: Buffer.from(resumeToken, 'base64') };
+    const request = { range, local, resumeToken: Buffer.from(resumeToken, 'base64') };
     for await (const part of exportRange(client, request, signal, mapNumber)) {
       const lines = part.records.map(recordLine);
       for (const line of lines) sum = withRecord(sum, line);

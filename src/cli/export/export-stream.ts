@@ -64,11 +64,11 @@ const pipelineService = {
  */
 export async function* exportRange(
   client: ClusterClient,
-  { range, resumeToken }: ExportRequest,
+  wanted: ExportRequest,
   stop: AbortSignal,
   mapNumber = 0,
 ): AsyncGenerator<ExportedPart, void, undefined> {
-  const request = { range, resumeToken };
+  const request = { ...wanted };
   const parts = resumedStream(client, {
     stop,
     open: (endpoint) => new ExportNode(client, endpoint).export(request, stop),

@@ -20,6 +20,7 @@ export function failureJson(failure: CallFailure): object {
         required: detail.required,
         alive: detail.alive,
         answered: detail.answered,
+        region: detail.region,
         failures: detail.failures.map((one) => ({
           node: one.nodeId,
           reason: errorReasonToJSON(one.reason).replace(/^ERROR_REASON_/, ''),
@@ -49,7 +50,12 @@ export function failureText(failure: CallFailure, command: FailedCommand): strin
   const labels = [failure.code, reason].filter(Boolean).join(', ');
   const lines = [`error: ${messageText(failure)} [${[labels, failure.endpoint].filter(Boolean).join('; ')}]`];
   if (detail !== undefined && detail.required > 0) {
-    lines.push(`  replicas: ${detail.required} required, ${detail.alive} up, ${detail.answered} responded`);
+    const { required, alive, answered, region } = detail;
+    lines.push(
+      region === undefined
+        ? `  replicas: ${required} required, ${alive} up, ${answered} responded`
+        : `  replicas in region ${region}: ${required} required, ${answered} responded`,
+    );
   }
   for (const one of detail?.failures ?? []) {
     lines.push(`  ${one.nodeId}: ${errorReasonToJSON(one.reason).replace(/^ERROR_REASON_/, '')}`);
@@ -81,6 +87,7 @@ export function failureText(failure: CallFailure, command: FailedCommand): strin
 /** The command-line name of each request field. */
 const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['key', 'KEY'],
+  ['consistency', '--level'],
   ['key.key', 'KEY'],
   ['key.bucket', '--bucket'],
   ['key.group', '--group'],
@@ -168,6 +175,8 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'CONNECTION':
       return connectionAdvice(failure);
     case 'NOT_ENOUGH_REPLICAS':
+      if (failure.detail?.region !== undefined)
+        return `${nodesDown}. To work without region ${failure.detail.region}, use a node in another region with ${key === undefined ? '--local or ' : ''}--level local-quorum`;
       return (
         nodesDown +
         (mayUseWeakerLevel(failure) ? ', or use a weaker level (--level one)' : ', and start them')

@@ -130,6 +130,7 @@ function readReportJson(report: ReadReport): object {
     repairStarted: report.repairStarted,
     coordinator: report.coordinator,
     layoutVersion: report.topologyEpoch,
+    region: report.region,
   };
 }
 
@@ -143,23 +144,29 @@ export function writeReportJson(report: WriteReport | undefined): object | null 
     replayed: report.replayed,
     coordinator: report.coordinator,
     layoutVersion: report.topologyEpoch,
+    region: report.region,
   };
 }
 
 export function readReportText(report: ReadReport): string {
-  const level = levelText(report.achieved);
   const repair = report.repairStarted ? ', read repair started' : '';
-  return `${level === '' ? '' : `at ${level}: `}${report.replicasAnswered} of ${report.replicasAsked} queried replicas responded, ${report.replicasAgreed} agreed${repair}; coordinated by ${report.coordinator}`;
+  return `${achievedText(report)}${report.replicasAnswered} of ${report.replicasAsked} queried replicas responded, ${report.replicasAgreed} agreed${repair}; coordinated by ${report.coordinator}`;
 }
 
 export function writeReportText(report: WriteReport): string {
-  const level = levelText(report.achieved);
   const parts = [
     `${report.acked} ${report.acked === 1 ? 'replica' : 'replicas'} acknowledged, ${report.synced} synced to disk`,
   ];
   if (report.hinted > 0) parts.push(`${report.hinted} ${report.hinted === 1 ? 'hint' : 'hints'} stored`);
   if (report.replayed) parts.push('this request ID was already applied, so nothing new was written');
-  return `${level === '' ? '' : `at ${level}: `}${parts.join(', ')}; coordinated by ${report.coordinator}`;
+  return `${achievedText(report)}${parts.join(', ')}; coordinated by ${report.coordinator}`;
+}
+
+/** Returns a prefix such as `at LOCAL_QUORUM in eu: `, or nothing if the request specified a number of replicas. */
+function achievedText({ achieved, region }: Pick<ReadReport, 'achieved' | 'region'>): string {
+  const level = levelText(achieved);
+  if (level === '') return '';
+  return region !== undefined && /^local/i.test(level) ? `at ${level} in ${region}: ` : `at ${level}: `;
 }
 
 function levelText(level: ReadReport['achieved']): string {

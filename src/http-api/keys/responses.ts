@@ -68,6 +68,7 @@ const httpNames: ReadonlyMap<string, string> = new Map(
     'value.metadata': 'Kindred-Metadata',
     context: 'Kindred-Context',
     conflicts_only: 'conflicts',
+    consistency: 'level',
     resume_token: 'resume',
   }),
 );
@@ -102,6 +103,10 @@ const problemSchema = z
       .enum(['not_applied', 'unknown'])
       .optional()
       .openapi({ description: 'The outcome of a write.' }),
+    region: z
+      .string()
+      .optional()
+      .openapi({ description: 'The region that has too few replicas for the level.' }),
     safeToRetry: z
       .boolean()
       .openapi({ description: 'Whether a retry is free of the risk of applying a write twice.' }),

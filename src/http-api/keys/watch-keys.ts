@@ -5,7 +5,18 @@ import { type WatchRequest, type WatchResponse, WatchServiceDefinition } from '.
 import { streamRpc } from '../rpc.ts';
 import { eventLines, eventStreamType, startEvents } from './event-stream.ts';
 import { keyJson, keySchema, stateJson, stateSchema } from './key-json.ts';
-import { bucketPath, exclusive, flag, keyOf, noBytes, rangeOf, rangeQuery, token } from './parameters.ts';
+import {
+  bucketPath,
+  choice,
+  exclusive,
+  flag,
+  keyOf,
+  levels,
+  noBytes,
+  rangeOf,
+  rangeQuery,
+  token,
+} from './parameters.ts';
 import { described } from './responses.ts';
 import { type Parsed, type Route, route } from './route.ts';
 import { tokenText } from './url-bytes.ts';
@@ -30,6 +41,10 @@ const query = {
     .openapi({ description: 'Watches this key instead of a range.' }),
   ...rangeQuery,
   'include-current': flag('Sends the current state of all watched keys at the start and after every gap.'),
+  level: choice(
+    levels,
+    "The level of the reads that the `synced` event refers to. A local level never waits for another region. Default: the bucket's setting.",
+  ),
   resume: token('The ID of the last event that you received.'),
 };
 
@@ -59,6 +74,7 @@ export const watchKeys: Route = route(
       resumeToken: headers['Last-Event-ID'] ?? query.resume ?? noBytes,
       includeCurrent: query['include-current'] ?? false,
       omitData: false,
+      consistency: query.level,
     });
     for await (const message of messages) {
       if (!response.headersSent) startEvents(response);

@@ -894,7 +894,8 @@ export const ExportServiceDefinition = {
   methods: {
     /**
      * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
-     * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
+     * is read from a quorum of its replicas in every region. Requires the `read` and `inspect` permissions for the
+     * bucket.
      *
      * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
      * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
@@ -927,7 +928,8 @@ export const ExportServiceDefinition = {
 export interface ExportServiceImplementation<CallContextExt = {}> {
   /**
    * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
-   * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
+   * is read from a quorum of its replicas in every region. Requires the `read` and `inspect` permissions for the
+   * bucket.
    *
    * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
    * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
@@ -951,7 +953,8 @@ export interface ExportServiceImplementation<CallContextExt = {}> {
 export interface ExportServiceClient<CallOptionsExt = {}> {
   /**
    * Streams the complete records of a bucket, including siblings, vector clocks, deletions and expired values. Each key
-   * is read from a quorum of its replicas. Requires the `read` and `inspect` permissions for the bucket.
+   * is read from a quorum of its replicas in every region. Requires the `read` and `inspect` permissions for the
+   * bucket.
    *
    * You can interrupt an export at any time and resume it on any node. An export is not a snapshot: a key that is
    * written during the export may or may not be included. Writes at `ONE` or `ANY` may be missing if they have not yet
