@@ -42,3 +42,35 @@ test('a watch from before its bucket was deleted and recreated has a gap', () =>
   expect(recreated.goOn(point, () => true)).toBeUndefined();
   expect(recreated.goOn({ ...point, map: 3 }, () => true)?.point).toMatchObject({ places });
 });
+
+/** Plans a watch from region `eu`. The first letter of a node's name stands for its region. */
+function regionalPlans(homes: string[][]): FollowedPlans {
+  const { layout } = scriptedReplicas(new FakeEnv(), { homes, response: () => undefined });
+  const regional = { ...layout, regionOf: (node: string) => node[0] };
+  return new FollowedPlans(
+    { self: nodeId('e9'), layout: regional },
+    { kind: 'range', range: recordRangeOf('b', allKeys) },
+  );
+}
+
+test('a watch follows another region only for the partitions without a live local replica', () => {
+  const plans = regionalPlans([
+    ['u1', 'e1'],
+    ['u1', 'e2'],
+  ]);
+  expect(plans.choose(() => true)?.list).toEqual(['e1', 'e2']);
+  expect(plans.choose((node) => node !== 'e1')).toMatchObject({
+    list: ['e2', 'u1'],
+    places: Uint16Array.of(1, 0),
+  });
+});
+
+test('a token from another region moves to a local replica if that causes no gap', () => {
+  const plans = regionalPlans([['u1', 'u2', 'e1']]);
+  const plan = plans.withList([nodeId('u1')])?.sum ?? 0;
+  const places = [{ node: nodeId('u1'), log: 1, position: 5, readTo: 5 }];
+  const others = ['u2', 'e1'].map((node) => ({ node: nodeId(node), log: 1, position: 3 }));
+  const point = { isSynced: true, plan, map: 1, places, others, ahead: [] };
+  expect(plans.goOn(point, () => true)?.plan.list).toEqual(['e1']);
+  expect(plans.goOn({ ...point, others: others.slice(0, 1) }, () => true)?.plan.list).toEqual(['u1']);
+});

@@ -1,8 +1,10 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { passUntil } from '../../test/support/fakes/scripted-replicas.ts';
+import type { ConsistencyLevel } from '../core/coordinator/consistency-level.ts';
 import { nodeId, partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
+import type { WatchedKeys } from '../core/watch/watched-keys.ts';
 import { silentLogger } from '../observe/log.ts';
 import { ChangeFeed } from './change-feed.ts';
 import { SettledChanges } from './settled-changes.ts';
@@ -116,4 +118,74 @@ test('a watch has to retry its sync if the replicas of its bucket change', async
   await settling;
   expect(isDone).toBe(false);
   feed.stop();
+});
+
+/** Syncs replica `e1` of a key with three replicas in each of the regions `e` and `u`. Exchanges with `stalled` never end. */
+function regionalSync(stalled: string) {
+  const env = new FakeEnv();
+  const nothing = async (): Promise<void> => undefined;
+  const homes = ['u1', 'u2', 'u3', 'e1', 'e2', 'e3'].map(nodeId);
+  const regional = {
+    ...layout,
+    regionOf: (node: string) => node[0],
+    placementFor: () => ({ ...placement, homes: () => homes }),
+  };
+  const feed = new ChangeFeed(
+    {
+      env,
+      layout: regional,
+      shown: () => 'damaged',
+      storing: () => undefined,
+      written: nothing,
+      nextName: () => 1,
+      onKept: () => undefined,
+    },
+    { logBytes: 64 * 1024, keepMs: 60_000 },
+  );
+  onTestFinished(() => feed.stop());
+  const compared: string[] = [];
+  const settled = new SettledChanges({
+    env,
+    self: nodeId('e1'),
+    feed,
+    layout: regional,
+    isUp: () => true,
+    flush: nothing,
+    compare: (node) => {
+      compared.push(node);
+      return stalled.includes(node)
+        ? new Promise(() => {})
+        : Promise.resolve({ kind: 'equal', mapNumber: 1, place: undefined });
+    },
+    log: silentLogger(),
+  });
+  const others = new Set(homes.filter((node) => node !== 'e1'));
+  const settle = (level: ConsistencyLevel, region: string, watched: WatchedKeys = keys): Promise<boolean> =>
+    settled.settle(
+      { keys: watched, share: { ...share, others }, log: 0, position: 0, ...feed.mark() },
+      30_000,
+      { kind: 'level', level, region },
+    );
+  return { compared, settle };
+}
+
+test.each([
+  ['local-quorum', 'e', 'e2'],
+  ['local-quorum', 'u', 'u1 u2'],
+  ['local-quorum', 'without copies', 'e2 e3'],
+  ['quorum', 'e', 'e2 e3'],
+  ['each-quorum', 'e', 'e2 u1 u2'],
+] as const)('a watch at %s from region %s syncs with %s', async (level, region, expected) => {
+  for (const watched of [keys, { kind: 'key', recordKey: Uint8Array.of(1) } as const]) {
+    const { compared, settle } = regionalSync('');
+    expect(await settle(level, region, watched)).toBe(true);
+    expect(compared.join(' ')).toBe(expected);
+  }
+});
+
+test('a local watch does not wait behind the sync of a watch that needs an unreachable region', async () => {
+  const { compared, settle } = regionalSync('u1 u2 u3');
+  void settle('each-quorum', 'e');
+  await expect.poll(() => compared).toContain('u1');
+  expect(await settle('local-quorum', 'e')).toBe(true);
 });

@@ -11,8 +11,8 @@
  */
 
 import {
+  countIn,
   lackingGroup,
-  nodesWithin,
   type ResponseGroup,
   type Strength,
 } from '../core/coordinator/consistency-level.ts';
@@ -118,11 +118,20 @@ export class SettledChanges {
     return lackingGroup(groups, (node) => node === self || compared.holds(node, position)) === undefined;
   }
 
-  /** Returns the peers that belong to a group, starting with those in this node's region. */
-  #peersOf({ others }: FollowedShare, groups: readonly ResponseGroup[]): readonly NodeId[] {
-    const { layout, self } = this.#deps;
-    const distance = (node: NodeId): number => Number(layout.regionOf?.(node) !== layout.regionOf?.(self));
-    return nodesWithin(groups, [...others]).toSorted((a, b) => distance(a) - distance(b));
+  /** Yields the peers that are up and whose group still lacks holders, starting with those in this node's region. */
+  *#neededPeers(
+    { others }: FollowedShare,
+    groups: readonly ResponseGroup[],
+    holds: (node: NodeId) => boolean,
+  ): Generator<NodeId> {
+    const { layout, self, isUp } = this.#deps;
+    const region = layout.regionOf?.(self);
+    const distance = (node: NodeId): number => Number(layout.regionOf?.(node) !== region);
+    const isNeeded = (node: NodeId): boolean =>
+      region === undefined ||
+      groups.some((group) => group.nodes.includes(node) && countIn(group, holds) < group.responses);
+    for (const node of [...others].sort((a, b) => distance(a) - distance(b)))
+      if (isUp(node) && isNeeded(node)) yield node;
   }
 
   /** Syncs a single key, which avoids a full exchange. */
@@ -131,14 +140,14 @@ export class SettledChanges {
     share: FollowedShare,
     groups: readonly ResponseGroup[],
   ): Promise<boolean> {
-    const { self, flush, isUp } = this.#deps;
+    const { self, flush } = this.#deps;
     const holders = new Set([self]);
-    const isHeld = (): boolean => lackingGroup(groups, (node) => holders.has(node)) === undefined;
+    const holds = (node: NodeId): boolean => holders.has(node);
+    const isHeld = (): boolean => lackingGroup(groups, holds) === undefined;
     if (isHeld()) return true;
     await flush();
-    for (const node of this.#peersOf(share, groups)) {
-      if (isUp(node) && (await this.#compare(node, share.ownerClass, [recordKey])) !== undefined)
-        holders.add(node);
+    for (const node of this.#neededPeers(share, groups, holds)) {
+      if ((await this.#compare(node, share.ownerClass, [recordKey])) !== undefined) holders.add(node);
       if (isHeld()) break;
     }
     if (isHeld()) await flush();
@@ -159,16 +168,16 @@ export class SettledChanges {
   }
 
   async #compareAll(share: FollowedShare, groups: readonly ResponseGroup[]): Promise<void> {
-    const { env, feed, layout, flush, isUp } = this.#deps;
+    const { env, feed, layout, flush, self } = this.#deps;
     const { ownerClass } = share;
     const log = feed.begin();
     if (log === undefined) return;
     const { version } = layout;
     const heldTo = log.end;
+    const holds = (node: NodeId): boolean => node === self || feed.compared(ownerClass).holds(node, heldTo);
     await flush();
-    for (const node of this.#peersOf(share, groups)) {
+    for (const node of this.#neededPeers(share, groups, holds)) {
       if (layout.version !== version || this.#isSettled(share, groups, heldTo)) return;
-      if (!isUp(node)) continue;
       const begunAtMicros = env.clock.wallMicros();
       const equal = await this.#compare(node, ownerClass, undefined);
       // Merkle trees include queued writes, but clients see only what is on the disk.

@@ -13,7 +13,7 @@ export interface LinksMessage {
 }
 
 /** The state of one node's links to its peers. */
-class PeerLinks {
+export class PeerLinks {
   #cutPorts: ReadonlySet<number> = new Set();
   /** The streams that have lost a frame. */
   readonly #broken = new Set<CuttableStream>();

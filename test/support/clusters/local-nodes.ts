@@ -2,6 +2,7 @@
 
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import type { Env } from '../../../src/env/env.ts';
+import type { Network } from '../../../src/env/network.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { joinCluster } from '../../../src/node/join-cluster.ts';
 import { Node } from '../../../src/node/node.ts';
@@ -84,11 +85,18 @@ export interface LocalNodes {
   stop(): Promise<void>;
 }
 
+export interface LocalNodesOptions {
+  /** Returns more fields for a member's entry in the configuration, such as its ID and region. */
+  readonly memberAt?: (index: number) => { readonly id: string; readonly region: string };
+  readonly wrapNetwork?: (node: string, network: Network) => Network;
+}
+
 /** `settings` adds configuration in the file format. `env` is shared by all nodes and defaults to the real environment. */
 export async function startLocalNodes(
   count: number,
   settings: Readonly<Record<string, unknown>> = {},
   env: Env = systemEnv(),
+  { memberAt, wrapNetwork = (_, network) => network }: LocalNodesOptions = {},
 ): Promise<LocalNodes> {
   const ports = await freePorts(count * 3);
   const members = Array.from({ length: count }, (_, index) => ({
@@ -97,6 +105,7 @@ export async function startLocalNodes(
     client_port: ports[index * 3],
     peer_port: ports[index * 3 + 1],
     http_port: ports[index * 3 + 2],
+    ...memberAt?.(index),
   }));
   const cluster = { id: 'local', partitions: 64 };
   const started: LocalNode[] = [];
@@ -112,7 +121,12 @@ export async function startLocalNodes(
       const file = { cluster, members, node: id, storage: { engine: 'memory' }, ...settings };
       const { config } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });
       const engine = new BreakableEngine();
-      const node = await Node.start(config, { env, log: silentLogger(), openEngine: async () => engine });
+      const node = await Node.start(config, {
+        env,
+        log: silentLogger(),
+        openEngine: async () => engine,
+        wrapNetwork: (network) => wrapNetwork(id, network),
+      });
       const address = `127.0.0.1:${client_port}`;
       const httpOrigin = `http://127.0.0.1:${http_port}`;
       started.push({ id, node, engine, address, httpOrigin, clients: clientsOf(address) });
