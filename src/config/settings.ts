@@ -525,6 +525,21 @@ export const settings = z.strictObject({
      * value must be at least `peers.reconnect_ms`.
      */
     reconnect_ms_max: integer(1, hourMs).default(5000),
+    /**
+     * The peers that this node reaches through a tunnel or a TCP proxy. A route applies to all connections that this node opens to
+     * the peer, including those to a seed in `join`. It doesn't affect other nodes, and TLS still verifies the peer's node name.
+     * @remarks Each route replaces one peer address.
+     */
+    routes: list(1000, {
+      /** The peer's host, exactly as it appears in `members` or `join`. */
+      host: host(),
+      /** The peer's peer port. */
+      peer_port: port().default(7500),
+      /** The host to connect to instead. */
+      via_host: host(),
+      /** The port to connect to instead. */
+      via_port: port(),
+    }),
   }),
 
   /** Nodes exchange heartbeats to detect failures. */

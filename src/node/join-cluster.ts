@@ -15,6 +15,7 @@ import type { HttpPort, Readiness } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import { GrpcNetwork } from '../peer-link/grpc-network.ts';
+import { routedSockets } from '../peer-link/peer-sockets.ts';
 import {
   JoinAbortedError,
   type WaitToJoinOptions,
@@ -73,7 +74,8 @@ export async function joinCluster(
     { ...config, cluster: { id: undefined } },
     { env, log, metrics, nodeAt: () => undefined },
   );
-  const own = network ?? new GrpcNetwork({ env, sockets: security?.peers });
+  const own =
+    network ?? new GrpcNetwork({ env, sockets: routedSockets(config.peers.routes, security?.peers) });
   const dependencies = { env, network: wrapNetwork?.(own) ?? own };
   const seeds = config.join.map(({ host, peerPort: port }) => ({ host, port }));
   const asked = { self, seeds, softwareVersion, diskFree: 0 };

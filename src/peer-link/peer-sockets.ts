@@ -23,3 +23,24 @@ export const tcpSockets: PeerSockets = {
   connect: ({ host, port }) => connect({ host, port, noDelay: true }),
   createServer: (accept) => createServer({ noDelay: true }, (socket) => accept(socket)),
 };
+
+/** An entry of the `peers.routes` setting. */
+export interface PeerRoute {
+  readonly host: string;
+  readonly peerPort: number;
+  readonly viaHost: string;
+  readonly viaPort: number;
+}
+
+/** Opens connections through their routes. The address keeps its `node`, so TLS verifies the peer and not the proxy. */
+export function routedSockets(routes: readonly PeerRoute[], sockets: PeerSockets = tcpSockets): PeerSockets {
+  return {
+    ...sockets,
+    connect(address) {
+      const route = routes.find(({ host, peerPort }) => host === address.host && peerPort === address.port);
+      return sockets.connect(
+        route === undefined ? address : { ...address, host: route.viaHost, port: route.viaPort },
+      );
+    },
+  };
+}

@@ -6,10 +6,12 @@ import {
   secureTestSockets,
 } from '../../test/support/tls/secure-test-sockets.ts';
 import { TestAuthority } from '../../test/support/tls/test-authority.ts';
+import { freePorts } from '../../tools/free-ports.ts';
 import type { FrameStream, NetworkError } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import type { KeyPair } from '../tls/issue-certificate.ts';
 import { GrpcNetwork } from './grpc-network.ts';
+import { routedSockets } from './peer-sockets.ts';
 
 let authority: TestAuthority;
 let n2: KeyPair;
@@ -108,4 +110,24 @@ test('rejects a caller that is not a node of the cluster, and explains why', asy
   ];
   for (const [dialling, responding, message] of cases)
     expect(await meet(dialling, responding)).toMatch(message);
+});
+
+test.each([
+  ['n2', /^delivered$/],
+  ['n3', /names "kindred:\/\/test\/node\/n2".* instead of "kindred:\/\/test\/node\/n3"/],
+])('a route that leads to n2 verifies the certificate against %s', async (dials, outcome) => {
+  const met = Promise.withResolvers<string>();
+  const server = await networkOf({ own: n2 });
+  const { port } = await server.listen({ host: '127.0.0.1', port: 0 }, (_channel, stream) =>
+    stream.onFrame(() => met.resolve('delivered')),
+  );
+  const [unused = 0] = await freePorts(1);
+  const secure = await secureTestSockets({ authority, dials });
+  const route = { host: '127.0.0.1', peerPort: unused, viaHost: '127.0.0.1', viaPort: port };
+  const client = new GrpcNetwork({ env: systemEnv(), sockets: routedSockets([route], secure.sockets) });
+  cleanups.push(secure.close, () => client.close());
+  const stream = client.dial({ host: '127.0.0.1', port: unused }, 'gossip');
+  stream.onClose((error) => met.resolve(String(error?.message)));
+  stream.send(new Uint8Array([1]));
+  expect(await met.promise).toMatch(outcome);
 });

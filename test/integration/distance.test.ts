@@ -1,21 +1,21 @@
 /** Large requests and responses over a link with a round-trip time of 200 ms. */
 
 import { afterEach, expect, test } from 'vitest';
-import { DistantProxy } from '../support/clusters/distant-proxy.ts';
+import { Wan } from '../../src/cli/dev/wan.ts';
 import { type ClientPort, type Clients, clientsOf, startClientPort } from '../support/grpc/client-port.ts';
 
-const oneWayMs = 100;
+const wan = new Wan(['client', 'server'], 200);
 const key = { key: Buffer.from('large') };
 const value = { data: Buffer.alloc(1_000_000, 'not the same everywhere') };
 
 let port: ClientPort;
-let proxy: DistantProxy;
+let proxyPort: number;
 const opened: Clients[] = [];
 
 /** Returns clients on a new connection. */
 function connected(): Clients {
   // By default, grpc-js receives at most 64 KiB of a response per round trip.
-  const clients = clientsOf(proxy.address, { 'grpc-node.flow_control_window': 4 * 1024 * 1024 });
+  const clients = clientsOf(`127.0.0.1:${proxyPort}`, { 'grpc-node.flow_control_window': 4 * 1024 * 1024 });
   opened.push(clients);
   return clients;
 }
@@ -34,7 +34,7 @@ async function all(responses: AsyncIterable<unknown>): Promise<number> {
 
 afterEach(async () => {
   for (const { channel } of opened.splice(0)) channel.close();
-  await proxy.close();
+  await wan.close();
   await port.stop();
 });
 
@@ -44,7 +44,7 @@ test.each(['own', 'node'] as const)(
   { retry: 3 },
   async (http2) => {
     port = await startClientPort({ http2 });
-    proxy = await DistantProxy.listen(port.server.port, oneWayMs);
+    proxyPort = await wan.proxy('client', 'server', port.server.port);
     expect(await timed(() => connected().keyValue.put({ key, value }))).toBeLessThan(2_000);
     expect(await timed(() => connected().keyValue.get({ key }))).toBeLessThan(2_000);
     const mutations = ['a', 'b', 'c', 'd'].map((name) => {

@@ -10,6 +10,7 @@ import { ownHello } from '../../membership/own-hello.ts';
 import { Peers } from '../../membership/peers.ts';
 import { guardStore } from '../../membership/store-guard.ts';
 import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
+import { routedSockets } from '../../peer-link/peer-sockets.ts';
 import { newestFormat } from '../../storage/stores/identity-format.ts';
 import type { Foundation } from '../foundation.ts';
 import { followMissedMap, type LearnFrom } from '../missed-map.ts';
@@ -35,7 +36,8 @@ export function wirePeers(
   const { startedAtMicros: generation, onNewerMap, onJoining } = options;
   const reads = options.newestFormat ?? newestFormat;
   const { frameBytesMax } = config.peers;
-  const network = options.network ?? new GrpcNetwork({ env, sockets: security?.peers }, { frameBytesMax });
+  const sockets = routedSockets(config.peers.routes, security?.peers);
+  const network = options.network ?? new GrpcNetwork({ env, sockets }, { frameBytesMax });
   const peers: Peers = new Peers(
     {
       env,
