@@ -1,11 +1,13 @@
 /** The stores of one data directory. They open and close in a fixed order, and they fail together. */
 
+import { bucketNameOf } from '../core/layout/record-key.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
 import type { EngineError, EngineKind, EngineMemory, OpenEngine, StorageEngine } from './engine.ts';
 import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
+import { hintPrefix, recordKeyOfHint } from './stores/hint-format.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
 import { IdentityError, type IdentityOptions } from './stores/identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
@@ -22,6 +24,9 @@ export interface DataStoreDependencies {
   /** Quarantines an outdated data directory. Defaults to `quarantineDirectory`. */
   readonly quarantine?: Quarantine;
 }
+
+/** A record's engine key starts with its prefix and its partition. */
+const recordKeyOffset = 3;
 
 export interface DataStoreOptions extends IdentityOptions {
   readonly kind: EngineKind;
@@ -50,6 +55,8 @@ export interface DataStore {
   written(): Promise<void>;
   /** Makes all previously queued operations durable, including unsynced ones. Rejects with EngineError. */
   flush(): Promise<void>;
+  /** Removes the deleted large values of these buckets' records and hints from the disk. See `StorageEngine.purgeValues`. */
+  purgeValues(buckets: readonly string[], signal: AbortSignal): Promise<void>;
   sizeBytes(): Promise<number>;
   /** Drains the queue, rejects later writes, records a clean shutdown and unlocks the directory. */
   close(): Promise<void>;
@@ -133,6 +140,14 @@ async function openStores(
     },
     written: () => commit.written(),
     flush: () => commit.flush(),
+    async purgeValues(buckets, signal) {
+      await commit.flush();
+      const isGone = (key: Uint8Array): boolean =>
+        buckets.includes(
+          bucketNameOf(key[0] === hintPrefix ? recordKeyOfHint(key) : key.subarray(recordKeyOffset)),
+        );
+      await engine.purgeValues?.(isGone, signal);
+    },
     sizeBytes: () => engine.sizeBytes(),
     async close() {
       // Record a clean shutdown. At the next start, this proves that every dot sent to a peer also reached the local disk.

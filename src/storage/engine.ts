@@ -72,6 +72,11 @@ export interface StorageEngine {
    * This method is absent if the engine doesn't support value files, or if an earlier release created the directory.
    */
   enableValueFiles?(): number;
+  /**
+   * Rewrites every value file that holds a value of a key for which `isGone` is true, so that the deleted values of those keys leave
+   * the disk. Stops early if `signal` is aborted. Rejects with EngineError. Absent if the engine has no value files.
+   */
+  purgeValues?(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void>;
   /** Returns the approximate size on disk (or in memory). */
   sizeBytes(): Promise<number>;
   /** Makes all previous writes durable, including unsynced ones. Rejects with EngineError. */

@@ -74,3 +74,14 @@ export function firstRegionOf(map: Pick<ClusterMap, 'present' | 'change' | 'firs
   const copies = Object.entries(buckets.find(({ name }) => name === 'default')?.copies ?? {});
   return copies.sort(([, a], [, b]) => b - a)[0]?.[0] as string;
 }
+
+/** In the cleanup phase, returns the buckets that the region stored or was copying, but has no copies of anymore. */
+export function bucketsLeaving(
+  { present, change }: Pick<ClusterMap, 'present' | 'change'>,
+  region: string,
+): readonly string[] {
+  const namesIn = (buckets: readonly Bucket[] = []): readonly string[] =>
+    buckets.filter(({ copies }) => copies?.[region] !== undefined).map(({ name }) => name);
+  const kept = namesIn(present.buckets);
+  return namesIn(change?.other.buckets).filter((name) => !kept.includes(name));
+}

@@ -2,6 +2,7 @@
 
 import { mustDropBeforeAdopting } from '../../core/cluster-map/change-duties.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { bucketsLeaving } from '../../core/cluster-map/region-copies.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
@@ -14,7 +15,7 @@ import type { DataStore } from '../../storage/data-store.ts';
 export interface UnownedRecordsDependencies {
   readonly env: Pick<Env, 'timers'>;
   readonly layout: ClusterLayout;
-  readonly store: Pick<DataStore, 'records' | 'tombstones' | 'promises' | 'flush'>;
+  readonly store: Pick<DataStore, 'records' | 'tombstones' | 'promises' | 'flush' | 'purgeValues'>;
   readonly trees: {
     emptied(
       partition: PartitionId,
@@ -45,7 +46,10 @@ export class UnownedRecords {
     const partitions = Array.from({ length: layout.partitions }, (_, id) => partitionId(id));
     const owns: Owns = (ownerClass, partition) =>
       layout.placementFor(ownerClass).isReplica(partition, layout.self.id);
-    return this.#drop(partitions, owns, signal);
+    const dropped = this.#drop(partitions, owns, signal);
+    // Ordinary collection may never rewrite a value file, but a bucket that leaves a region must also leave its disks.
+    const gone = layout.region === undefined ? [] : bucketsLeaving(layout.map, layout.region);
+    return gone.length === 0 ? dropped : dropped.then(() => this.#deps.store.purgeValues(gone, signal));
   }
 
   /**

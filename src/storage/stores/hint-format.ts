@@ -29,7 +29,7 @@ export interface HintOrder {
   readonly recordKey: Uint8Array;
 }
 
-const hintPrefix = 0x02;
+export const hintPrefix = 0x02;
 const orderPrefix = 0x03;
 const format = 2;
 /** The original hint format: a bare record, which starts with its own format byte. */

@@ -1,5 +1,5 @@
 import { copyFileSync, mkdirSync, readdirSync } from 'node:fs';
-import { appendFile, mkdtemp, readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { appendFile, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import fc from 'fast-check';
@@ -50,6 +50,26 @@ describe('with LevelDB', () => {
     await open();
     expect(Buffer.from(engine.get(bytes('small')) ?? [])).toEqual(Buffer.alloc(999, 1));
     expect(engine.get(bytes('large'))).toEqual(new Uint8Array(1_000).fill(2));
+  });
+
+  test('a purge removes deleted values from files that are mostly live or still being written', async () => {
+    await open();
+    const keys = Array.from({ length: 30 }, (_, index) =>
+      index % 10 === 9 ? `gone${index}` : `kept${index}`,
+    );
+    for (const key of keys) await engine.write([put(key, Buffer.alloc(1_000, key))], { sync: false });
+    await engine.removeRange?.({ from: bytes('gone'), to: bytes('gonf') });
+    const purged = engine.purgeValues?.((key) => key[0] === bytes('g')[0], new AbortController().signal);
+    await Promise.all([
+      purged,
+      engine.write([put('kept30', Buffer.alloc(1_000, 'kept30'))], { sync: false }),
+    ]);
+    await engine.close();
+    for (const name of await readdir(join(path, 'values')))
+      expect(await readFile(join(path, 'values', name), 'latin1')).not.toContain('gone');
+    await open();
+    for (const key of [...keys.filter((each) => each.startsWith('kept')), 'kept30'])
+      expect(Buffer.from(engine.get(bytes(key)) ?? [])).toEqual(Buffer.alloc(1_000, key));
   });
 
   test('a value on a bad sector reads as corrupt, and other read errors are reported', async () => {

@@ -214,6 +214,16 @@ class LargeValueEngine implements StorageEngine {
     };
   }
 
+  async purgeValues(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
+    this.#state.check();
+    try {
+      // Seal with no write in flight, or a value could look unused only because its pointer hasn't been written yet.
+      await this.#collection.purge(() => this.#gate.alone(() => this.#files.seal()), isGone, signal);
+    } catch (cause) {
+      throw this.#state.fail(cause, 'writing to');
+    }
+  }
+
   async sizeBytes(): Promise<number> {
     this.#state.check();
     return (await this.#lsm.sizeBytes()) + this.#files.bytes;

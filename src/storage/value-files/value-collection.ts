@@ -7,6 +7,7 @@
  * it continues with the next one.
  */
 
+import { Semaphore } from '../../env/async.ts';
 import { EngineError } from '../engine.ts';
 import { entryBytes } from './value-entry.ts';
 import { BrokenFileError, type FoundValue, type LargeValue, type ValueFiles } from './value-files.ts';
@@ -46,6 +47,8 @@ export class ValueCollection {
   /** The number of files left to examine. */
   #polls = 0;
   #running: Promise<void> = Promise.resolve();
+  /** Keeps a purge and an ordinary collection from moving values at the same time. */
+  readonly #exclusive = new Semaphore(1);
 
   constructor(dependencies: ValueCollectionDependencies) {
     this.#deps = dependencies;
@@ -68,7 +71,7 @@ export class ValueCollection {
 
   async #collect(): Promise<void> {
     while (this.#polls > 0 && !this.#isStopped) {
-      const isRemoved = await this.#collectNext();
+      const isRemoved = await this.#exclusive.run(() => this.#collectNext());
       if (!isRemoved) this.#polls--;
     }
   }
@@ -76,6 +79,29 @@ export class ValueCollection {
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#running;
+    await this.#exclusive.run(async () => {});
+  }
+
+  /** Calls `seal`, and then rewrites each file that has a value of a key for which `isGone` is true, however much of it is live. */
+  purge(seal: () => Promise<void>, isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
+    return this.#exclusive.run(async () => {
+      if (!this.#isStopped) await seal();
+      for (const file of this.#deps.files.complete) {
+        if (this.#isStopped || signal.aborted) return;
+        if (await this.#mayHold(file, isGone)) await this.#rewrite(file, Number.POSITIVE_INFINITY);
+      }
+    });
+  }
+
+  async #mayHold(file: number, isGone: (key: Uint8Array) => boolean): Promise<boolean> {
+    try {
+      for await (const found of this.#deps.files.valuesIn(file))
+        if (found.some(({ key }) => isGone(key))) return true;
+      return false;
+    } catch (error) {
+      if (error instanceof BrokenFileError || isDiskError(error)) return true;
+      throw error;
+    }
   }
 
   /** Returns whether a file was removed. */
@@ -84,7 +110,12 @@ export class ValueCollection {
     const file = complete.find((each) => each > this.#last) ?? complete[0];
     if (file === undefined) return false;
     this.#last = file;
-    const left = await this.#leftOf(file);
+    return await this.#rewrite(file, keptShare * this.#deps.fileBytesMax);
+  }
+
+  /** Moves a file's live values and removes the file, unless they take up `liveBytesMax` or more. Returns whether it was removed. */
+  async #rewrite(file: number, liveBytesMax: number): Promise<boolean> {
+    const left = await this.#leftOf(file, liveBytesMax);
     if (left === undefined) return false;
     for (const values of inPortions(left)) {
       const copies = this.#copiesOf(values);
@@ -98,8 +129,8 @@ export class ValueCollection {
   }
 
   /** Returns the live values of a file, or `undefined` if there are too many to move or the disk can't read them. */
-  async #leftOf(file: number): Promise<readonly FoundValue[] | undefined> {
-    const { files, fileBytesMax, isCurrent, currentIn } = this.#deps;
+  async #leftOf(file: number, liveBytesMax: number): Promise<readonly FoundValue[] | undefined> {
+    const { files, isCurrent, currentIn } = this.#deps;
     const left: FoundValue[] = [];
     let bytes = 0;
     try {
@@ -109,7 +140,7 @@ export class ValueCollection {
           bytes += entryBytes(value.key, value.place.length);
           left.push(value);
         }
-        if (bytes >= keptShare * fileBytesMax || this.#isStopped) return undefined;
+        if (bytes >= liveBytesMax || this.#isStopped) return undefined;
       }
       return left;
     } catch (error) {

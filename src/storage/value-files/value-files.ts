@@ -107,6 +107,13 @@ export class ValueFiles {
     return places;
   }
 
+  /** Makes the current file complete, so that the next append starts a new one. No append may be in flight. */
+  async seal(): Promise<void> {
+    const current = this.#current;
+    this.#current = undefined;
+    await current?.handle.close();
+  }
+
   /** Returns the current file, or starts a new one if it is full. */
   async #writable(): Promise<CurrentFile> {
     if (this.#current !== undefined && this.#current.offset < this.#fileBytesMax) return this.#current;
