@@ -10,8 +10,8 @@ import { ChangePart, type ChangePartDependencies, type ExchangeEnd } from './cha
 
 const nodes = (letters: string) => [...letters].map(nodeId);
 
-/** Node `d` replaces `c` in a partition stored on `abc`. `self` is the node under test. */
-function partOf(self: string, replication = 3) {
+/** Node `d` replaces `c` in a partition stored on `abc`, unless other nodes are given. `self` is the node under test. */
+function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', 'abd'], region?: string) {
   const env = new FakeEnv();
   const listeners: (() => void)[] = [];
   const did: string[] = [];
@@ -24,10 +24,12 @@ function partOf(self: string, replication = 3) {
     step: undefined as ChangeStep | undefined,
     onChange: (listener: () => void) => void listeners.push(listener),
     self: { id: nodeId(self) },
+    region,
+    regionOf: (node: string) => region && (node < 'u' ? 'eu' : 'us'),
     map: { present: { members: [] }, change: { without: lost } },
     classNumbers: [replication],
     changedPartitions: () => {
-      const [old, next] = [nodes('abc'), nodes('abd')];
+      const [old, next] = [nodes(oldNodes), nodes(nextNodes)];
       const isDecided = layout.step === 'tidy';
       const [present, other] = isDecided ? [next, old] : [old, next];
       if (layout.step === undefined) return [];
@@ -199,4 +201,10 @@ test('no phase finishes while affected hints remain, and the progress names thei
     await node.settle();
     expect(node.part.progress).toMatchObject({ done: true, waitsFor: '' });
   }
+});
+
+test('when a region is removed, the remaining replicas sync with its replicas, which may have unshipped writes', async () => {
+  const node = partOf('a', 3, ['abuv', 'ab'], 'eu');
+  for (const step of ['copy', 'both'] as const)
+    expect(await node.adopt(step)).toEqual(['compare b', 'compare u', 'compare v', 'flush']);
 });

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
+import type { CopyCounts, CopyRequest } from '../../core/cluster-map/copy-sources.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { RangeEntry } from '../../gen/kindred/peer/v1/peer.ts';
@@ -19,6 +19,8 @@ class Copying {
   readonly missing: Set<PartitionId>;
   readonly stop = new AbortController();
   readonly layout = { partitions: 64, ownerClassOf: () => undefined, version: 2, newest: 2 };
+  readonly sources = new Set<NodeId>();
+  placement: Pick<CopyRequest, 'ownersOf' | 'hasRegions'> = { ownersOf: () => [[n1, n2]] };
   readonly #records: number;
 
   constructor(partitions: number, records: number) {
@@ -70,7 +72,7 @@ class Copying {
     const request = {
       missing: this.missing,
       counts: this.counts,
-      ownersOf: () => [[n1, n2]],
+      ...this.placement,
       isUrgent: true,
     };
     return new PartitionCopy(dependencies, request, this.stop.signal).run();
@@ -82,6 +84,7 @@ class Copying {
     after: Uint8Array,
   ): { readonly entries: RangeEntry[]; readonly more: boolean } | undefined {
     if (this.silent.has(source)) return undefined;
+    this.sources.add(source);
     const from = after.length === 0 ? 0 : Number(Buffer.from(after).toString().split('/')[1]) + 1;
     const to = Math.min(this.#records, from + entriesPerResponse);
     const entries = Array.from({ length: to - from }, (_, index) => ({
@@ -134,4 +137,12 @@ test('a disk failure ends the copy', async () => {
     }),
   ).rejects.toThrow('the disk');
   expect(copying.missing.size).toBe(10);
+});
+
+test('with regions, copies from a second source only the classes that the first one lacks', async () => {
+  const n3 = nodeId('n3');
+  const copying = new Copying(1, 10);
+  copying.placement = { ownersOf: () => [[n1, n2], [n1], [n3]], hasRegions: true };
+  expect(await copying.run()).toBe(true);
+  expect([...copying.sources]).toEqual([n1, n3]);
 });

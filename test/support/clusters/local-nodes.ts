@@ -81,7 +81,7 @@ export interface LocalNode {
 export interface LocalNodes {
   readonly nodes: readonly LocalNode[];
   /** Starts a node that waits to be added, and resolves once it is serving. */
-  join(id: string): Promise<LocalNode>;
+  join(id: string, region?: string): Promise<LocalNode>;
   stop(): Promise<void>;
 }
 
@@ -139,9 +139,9 @@ export async function startLocalNodes(
     await stop();
     throw error;
   }
-  const join = async (id: string): Promise<LocalNode> => {
+  const join = async (id: string, region?: string): Promise<LocalNode> => {
     const [client_port, peer_port, http_port] = await freePorts(3);
-    const own = { id, host: '127.0.0.1', client_port, peer_port, http_port };
+    const own = { id, region, host: '127.0.0.1', client_port, peer_port, http_port };
     // List every member, because any of them may be down.
     const join = members.map(({ host, peer_port }) => ({ host, peer_port }));
     const file = { join, members: [own], node: id, storage: { engine: 'memory' }, ...settings };
