@@ -91,6 +91,8 @@ const envelopeBytes = 64 * 1024;
 
 function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): LowerBound[] {
   const valueBytesMax = Math.max(...config.buckets.map((bucket) => bucket.valueBytesMax));
+  const copies = Math.min(config.cluster.replication, config.members.length);
+  const frameBytes = (copies + 1) * limits.record_bytes_max + envelopeBytes;
   return [
     {
       field: 'timeouts.request_ms_max',
@@ -146,9 +148,8 @@ function lowerBounds(config: Config, { timeouts, limits, hints }: RawConfig): Lo
     {
       field: 'peers.frame_bytes_max',
       from: 'limits.record_bytes_max',
-      least:
-        (Math.min(config.cluster.replication, config.members.length) + 1) * limits.record_bytes_max +
-        envelopeBytes,
+      // With regions, nodes raise the limit as needed (peer-link/link-limits.ts).
+      least: config.members[0]?.region === undefined ? frameBytes : 0,
       why: 'a frame must fit N + 1 records of the largest size, because merges of concurrent writes are never rejected; raise the first or lower the second',
     },
     {

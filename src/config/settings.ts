@@ -515,7 +515,8 @@ export const settings = z.strictObject({
     queue_bytes_max: integer(mib, 4 * gib).optional(),
     /**
      * The maximum size of a frame sent between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because
-     * merging concurrent writes can push a record past its size limit.
+     * merging concurrent writes can push a record past its size limit. In a cluster with regions, the node automatically raises this
+     * limit and `peers.queue_bytes_max` to fit the largest N.
      */
     frame_bytes_max: integer(mib, 256 * mib).default(40 * mib),
     /** The initial delay before the node reconnects to a peer. The delay doubles after each attempt, with jitter. */
@@ -608,7 +609,7 @@ export const settings = z.strictObject({
     /**
      * The maximum total size of the hints on this node. When the limit is reached, the node rejects writes that need a hint to meet
      * their consistency level. Other writes succeed without a hint, and anti-entropy repairs the replica later. A higher limit
-     * covers longer outages.
+     * covers longer outages. Hints for other regions may use half of the limit.
      */
     bytes_max: integer(0, 1024 * gib).default(gib),
     /**

@@ -7,6 +7,7 @@
 
 import { mostResponses } from '../core/coordinator/consistency-level.ts';
 import { notEnoughReplicas, OperationError, requireLevel } from '../core/coordinator/failure.ts';
+import { groupBeyond, replaceable } from '../core/coordinator/regional-handoff.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
@@ -28,6 +29,7 @@ import type {
 import { ReadCoordinator, type ReadCoordinatorOptions } from './read-coordinator.ts';
 import { ReadRepair, type ReadRepairDependencies, type ReadRepairOptions } from './read-repair.ts';
 import { type ImportOperation, type ImportResult, importRecord } from './record-import.ts';
+import type { RelaySender } from './relay-sender.ts';
 import {
   type CoordinatingReplica,
   coordinatorsOf,
@@ -49,6 +51,7 @@ export interface CoordinatorDependencies
     Omit<PreferenceListsDependencies, 'env'> {
   readonly replica: CoordinatingReplica;
   readonly hints: HintedWrites;
+  readonly relays?: RelaySender | undefined;
 }
 
 type Parts = CoordinatorDependencies & ReplicatedWriteDependencies;
@@ -123,38 +126,52 @@ export class Coordinator implements Coordination {
   }
 
   /** Forwards the write to a coordinating replica. If none accepts it, falls back to hints if the write allows that. */
-  async #passOn(
-    operation: WriteOperation,
-    { placed, groups, fallbacks, mayActAsFallback }: WritePlan,
-  ): Promise<WriteResult | MisplacedWrite> {
+  async #passOn(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
+    const { placed, groups } = plan;
     const parts = this.#partsFor(operation);
     const required = mostResponses(groups);
     const replicasUp = this.#deps.lists.up(coordinatorsOf(placed, operation.strength));
-    if (replicasUp.length > 0) {
-      const forwarded = await forwardWrite(operation, replicasUp, { required, placed }, parts);
-      if (forwarded.kind === 'forwarded') return forwarded;
-      if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
-        return { kind: 'misplaced', placed };
-      if (!mayActAsFallback || 1 + fallbacks.length < required)
-        throw notForwarded(forwarded.failures, required);
-    }
-    return new HintsOnlyWrite(parts, operation, { placed, fallbacks, required }).run();
+    const forwarded =
+      replicasUp.length > 0
+        ? await forwardWrite(operation, replicasUp, { required, placed }, parts)
+        : undefined;
+    if (forwarded?.kind === 'forwarded') return forwarded;
+    const failures = forwarded?.failures ?? [];
+    if (failures.some(({ reason }) => reason === 'wrong-layout')) return { kind: 'misplaced', placed };
+    // Hints on this node and its fallback nodes count only for the replicas in this region.
+    const isNear = (node: NodeId): boolean => placed.regionOf?.(node) === placed.region;
+    const [targets, fallbacks] = [placed.homes.filter(isNear), plan.fallbacks.filter(isNear)];
+    // Without regions, `#plan` has already counted the nodes that can store hints if no replica is up.
+    const isCounted = forwarded === undefined && placed.regionOf === undefined;
+    if (!isCounted && (!plan.mayActAsFallback || 1 + fallbacks.length < required))
+      throw notForwarded(failures, required);
+    return new HintsOnlyWrite(parts, operation, { placed, targets, fallbacks, required }).run();
   }
 
   /** Plans a write. For a new write, throws OperationError if too few nodes are up. A write in progress skips that check. */
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas } = placed;
+    const { homes: replicas, region, regionOf } = placed;
     const { groups, hintCounts } = requireLevel(strength, placed, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
     const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, stableClassOf(bucket)) : none;
-    const mayActAsFallback = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
+    const mayActAsFallback =
+      (hintCounts || handoff === 'sloppy') &&
+      !isCoordinatingReplica &&
+      (regionOf === undefined || groupBeyond(groups, region, regionOf) === undefined);
     const others = fallbacks.length + (mayActAsFallback ? 1 : 0);
     const replicasUp = lists.countUp(replicas);
     for (const group of groups) {
       const { nodes, responses } = group;
-      const alive = (nodes === replicas ? replicasUp : lists.countUp(nodes)) + others;
+      let alive = nodes === replicas ? replicasUp : lists.countUp(nodes);
+      if (regionOf === undefined || others === 0) alive += others;
+      else
+        alive += replaceable(
+          lists.down(nodes),
+          mayActAsFallback ? [self, ...fallbacks] : fallbacks,
+          regionOf,
+        );
       if (alive < responses && state === 'new') throw notEnoughReplicas(group, alive);
     }
     return { placed, groups, fallbacks, alive: replicasUp + others, mayActAsFallback };

@@ -30,6 +30,8 @@ export interface HintsOnlyDependencies extends CoordinatorParts {
 
 export interface HintsOnlyPlan {
   readonly placed: Placed;
+  /** The replicas to store hints for. In a cluster with regions, they and the fallback nodes are in this node's region. */
+  readonly targets: readonly NodeId[];
   /** The candidate fallback nodes in order of preference, excluding this node. */
   readonly fallbacks: readonly NodeId[];
   /** The number of nodes that must store hints, including this node. */
@@ -73,7 +75,7 @@ export class HintsOnlyWrite {
   run(): Promise<WriteResult> {
     const { recordKey, bucket, intent } = this.#operation;
     this.#deps.hints
-      .write({ recordKey, bucket }, this.#plan.placed.homes, intent, () => this.#mayBegin())
+      .write({ recordKey, bucket }, this.#plan.targets, intent, () => this.#mayBegin())
       .then((made) => this.#stored(made))
       .catch((error: unknown) => {
         this.#timer.cancel();
@@ -137,8 +139,8 @@ export class HintsOnlyWrite {
 
   #ask(fallback: NodeId, index: number, bytes: Uint8Array, next: () => void): void {
     const { clientOf, hints } = this.#deps;
-    const { homes: replicas } = this.#plan.placed;
-    const target = replicas[index % replicas.length] as NodeId;
+    const { targets } = this.#plan;
+    const target = targets[index % targets.length] as NodeId;
     const mark = hints.markOf(target);
     this.#waiting.add(fallback);
     clientOf(fallback).keepHint(

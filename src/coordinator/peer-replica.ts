@@ -2,10 +2,11 @@
 
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import { absentDigest } from '../core/coordinator/read-core.ts';
-import { type NodeId, replicaId } from '../core/identity.ts';
+import { type NodeId, nodeId, replicaId } from '../core/identity.ts';
 import { Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
+import type { CallOf } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { type RequestFailure, typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
@@ -29,6 +30,29 @@ const originOf: Record<MergeOrigin, Origin> = {
   'read-repair': Origin.ORIGIN_READ_REPAIR,
   restore: Origin.ORIGIN_RESTORE,
 };
+
+export type RelayResponse =
+  | {
+      readonly kind: 'relayed';
+      /** The nodes that have stored the record. */
+      readonly replicas: readonly { readonly node: NodeId; readonly synced: boolean }[];
+    }
+  | FailedCall;
+
+export interface PeerLinks {
+  link(node: NodeId): Pick<PeerLink, 'call'>;
+  background(node: NodeId): Pick<PeerLink, 'call'>;
+}
+
+/** Returns a client that uses the data channel if a client is waiting, and the background channel otherwise. */
+export function peerReplicaOn(
+  peers: PeerLinks,
+  node: NodeId,
+  isAwaited: boolean,
+  span: Span | undefined,
+): PeerReplica {
+  return new PeerReplica(node, tracedLink(isAwaited ? peers.link(node) : peers.background(node), node, span));
+}
 
 export class PeerReplica implements ReplicaClient {
   readonly node: NodeId;
@@ -92,6 +116,21 @@ export class PeerReplica implements ReplicaClient {
       );
     };
     this.#link.call({ $case: 'merge', value }, timeoutMs, responded, placedBy);
+  }
+
+  relay(
+    value: CallOf<'relay'>,
+    timeoutMs: number,
+    done: (response: RelayResponse) => void,
+    placedBy: number,
+  ): void {
+    const responded = (outcome: CallOutcome) => {
+      const reply = typedOutcome('relay', outcome);
+      if (reply.kind !== 'reply') return done(failureOf(reply));
+      const replicas = reply.value.replicas.map(({ node, synced }) => ({ node: nodeId(node), synced }));
+      return done({ kind: 'relayed', replicas });
+    };
+    this.#link.call({ $case: 'relay', value }, timeoutMs, responded, placedBy);
   }
 
   find(

@@ -27,8 +27,9 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
-import type { CoordinatorParts, MergeResponse, Placed } from './replica-client.ts';
-import { hintable, type LeftHints } from './replicated-write.ts';
+import type { RelaySender } from './relay-sender.ts';
+import { type CoordinatorParts, hintable, type MergeResponse, type Placed } from './replica-client.ts';
+import type { LeftHints } from './replicated-write.ts';
 
 export interface ImportOperation {
   readonly bucket: Bucket;
@@ -47,6 +48,7 @@ export type ImportResult = 'merged' | 'contained';
 export interface RecordImportDependencies extends CoordinatorParts {
   readonly hints: Pick<LeftHints, 'missed'>;
   readonly repairs: Pick<ReadRepair, 'later'>;
+  readonly relays?: RelaySender | undefined;
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
 }
 
@@ -121,7 +123,7 @@ function mergeWith(
 
 /** Sends the record to all replicas. Resolves once the bucket's write level is met. */
 function replicate(
-  { env, clientOf, lists, hints, repairs }: RecordImportDependencies,
+  { env, clientOf, lists, hints, repairs, relays }: RecordImportDependencies,
   { bucket, recordKey, deadlineMs }: ImportOperation,
   placed: Placed,
   bytes: Uint8Array,
@@ -139,15 +141,17 @@ function replicate(
   const sync = bucket.durability !== 'buffered';
   const core = new WriteCore({ homes: replicas, groups, syncedOnly: sync });
   return new Promise((resolve, reject) => {
+    const missed = (replica: NodeId): void => hints.missed(replica, { recordKey, bucket }, bytes, sync);
     const responded = (replica: NodeId, response: MergeResponse): void => {
       if (response.kind === 'merged') core.acknowledged(replica, response.synced);
       else {
         const { reason } = response;
         if (reason === 'wrong-layout') resolve('misplaced');
         if (reason === 'record-damaged') repairs.later(bucket, recordKey);
-        if (hintable.has(reason)) hints.missed(replica, { recordKey, bucket }, bytes, sync);
+        if (hintable.has(reason)) missed(replica);
         core.failed(replica, reason);
       }
+      remote?.advance();
       const step = core.step();
       if (step.kind === 'done') resolve('stored');
       else if (step.kind === 'unmet') {
@@ -156,7 +160,10 @@ function replicate(
       }
     };
     const options = { origin: 'write', sync } as const;
-    for (const replica of replicas)
+    const outgoing = { placed, groups, core, recordKey, bytes, sync, timeoutMs: leftMs, deadlineMs };
+    const remote = relays?.prepare({ ...outgoing, span: undefined, responded, missed });
+    const isDirect = (node: NodeId): boolean => remote?.covers(node) !== true;
+    for (const replica of replicas.filter(isDirect))
       clientOf(replica).merge(
         recordKey,
         bytes,
@@ -166,7 +173,8 @@ function replicate(
         layoutVersion,
       );
     // Learners are future replicas. If one misses the record, anti-entropy delivers it during the membership change.
-    for (const node of learners)
+    for (const node of learners.filter(isDirect))
       clientOf(node).merge(recordKey, bytes, { ...options, sync: false }, leftMs, () => {}, layoutVersion);
+    remote?.start();
   });
 }

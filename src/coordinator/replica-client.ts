@@ -8,6 +8,7 @@ import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
+import type { RegionOf } from '../core/coordinator/consistency-level.ts';
 import { isLocalLevel, localSetOf, type Strength } from '../core/coordinator/consistency-level.ts';
 import { OperationError, type ReplicaFailureReason, type ReplicaSets } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
@@ -40,6 +41,15 @@ export interface FailedCall {
   /** `not-sent`, `overloaded`, `refused`, `outdated` and `wrong-layout` prove that the replica did nothing. */
   readonly reason: ReplicaFailureReason;
 }
+
+/** Failures that a hint can fix. If a replica has a corrupt record or rejected the write, it needs a repair instead. */
+export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailureReason>([
+  'not-sent',
+  'lost',
+  'timed-out',
+  'overloaded',
+  'storage-failed',
+]);
 
 export type ReplicaReadResponse =
   | {
@@ -227,6 +237,11 @@ export function coordinatorsOf(
   return localSetOf(coordinatingReplicas, strength.region ?? region, regionOf);
 }
 
+/** Counts the nodes that are in the same region as `node`. */
+function inRegionOf(node: NodeId, nodes: readonly NodeId[], regionOf: RegionOf): number {
+  return nodes.filter((each) => regionOf(each) === regionOf(node)).length;
+}
+
 export class PreferenceLists {
   readonly #deps: PreferenceListsDependencies;
 
@@ -286,14 +301,19 @@ export class PreferenceLists {
 
   /**
    * Returns the available nodes that follow the replicas in the preference list, excluding this node. The result has up to twice as
-   * many nodes as there are replicas, because some nodes may be unable to store a hint.
+   * many nodes as there are replicas in each region, because some nodes may be unable to store a hint.
    */
-  fallbacks({ partition, homes: replicas }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
+  fallbacks({ partition, homes: replicas, regionOf }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
     for (const node of layout.placementFor(ownerClass).preferenceList(partition)) {
       if (nodes.length === 2 * replicas.length) break;
-      if (node !== self && !replicas.includes(node) && health.isUp(node)) nodes.push(node);
+      if (node === self || replicas.includes(node) || !health.isUp(node)) continue;
+      if (
+        regionOf === undefined ||
+        inRegionOf(node, nodes, regionOf) < 2 * inRegionOf(node, replicas, regionOf)
+      )
+        nodes.push(node);
     }
     return nodes;
   }

@@ -2,13 +2,14 @@
  * A write that runs on a replica of the key. This node creates the version, then stores it and sends it to the other replicas in
  * parallel. The write succeeds once the version is stored locally and the consistency level is met (`WriteCore`).
  *
- * The write goes to every replica regardless of its level, and replicas that miss it get a hint. If the cluster map changes during
- * the write, the same version is resent to the new replicas, and acknowledgments are counted again from zero.
+ * The write goes to every replica regardless of its level, and replicas that miss it get a hint. Replicas in other regions get it
+ * through a relay (`relay-sender.ts`). If the cluster map changes during the write, the same version is resent to the new replicas,
+ * and acknowledgments are counted again from zero.
  */
 
 import { siblingsIncluding } from '../core/causality/record.ts';
 import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
-import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
 import { type FallbackNode, WriteCore, writeFailure } from '../core/coordinator/write-core.ts';
 import {
   type CoordinatedWrite,
@@ -23,13 +24,16 @@ import type { Deadlines } from '../env/deadlines.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { RepairOutcome, Repairs } from './read-repair.ts';
+import type { RelayedWrite, RelaySender } from './relay-sender.ts';
 import {
   type CoordinatingReplica,
   type CoordinatorParts,
   checkSiblings,
+  hintable,
   type MergeResponse,
   type Placed,
 } from './replica-client.ts';
+import { storeAgain } from './store-again.ts';
 
 /** Where to send a write, and which acknowledgments it needs. The coordinator makes a new plan if the cluster map changes. */
 export interface WritePlan {
@@ -67,6 +71,8 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
   readonly replica: CoordinatingReplica;
   readonly hints: LeftHints;
   readonly repairs: Repairs;
+  /** Without it, replicas in other regions are called directly. */
+  readonly relays?: RelaySender | undefined;
   /** The writes that are waiting for the local disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
   /** Tracks the deadlines of the writes that haven't succeeded or failed yet. */
@@ -85,6 +91,7 @@ interface SentVersion {
   readonly core: WriteCore;
   /** The timeout for calls to other nodes. */
   readonly timeoutMs: number;
+  readonly remote: RelayedWrite | undefined;
 }
 
 type State =
@@ -98,19 +105,8 @@ type State =
   /** The caller timed out before the version was stored locally. If the version was created, it is still replicated. */
   | 'overdue';
 
-/** The maximum number of attempts that `#storeAgain` makes if the local record is repeatedly found to be corrupt. */
-const storeAgainTries = 4;
 /** The minimum timeout for sending a record to the other replicas. It applies even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
-
-/** Failures that a hint can fix. If a replica has a corrupt record or rejected the write, it needs a repair instead. */
-export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailureReason>([
-  'not-sent',
-  'lost',
-  'timed-out',
-  'overloaded',
-  'storage-failed',
-]);
 
 const notSynced = { origin: 'write', sync: false } as const;
 const ignored = (): void => {};
@@ -252,20 +248,36 @@ export class ReplicatedWrite {
 
   /** Sends the version to the other replicas even if the caller has timed out, because every replica must get it. */
   #send({ bytes }: MadeVersion): WriteCore {
-    const { self, clientOf, lists } = this.#deps;
-    const { recordKey, durability } = this.#operation;
+    const { self, clientOf, lists, relays } = this.#deps;
+    const { recordKey, durability, deadlineMs, span } = this.#operation;
     const { placed, groups, fallbacks } = this.#plan;
-    const { homes: replicas, learners, layoutVersion } = placed;
+    const { homes: replicas, learners, layoutVersion, regionOf } = placed;
     const syncedOnly = durability === 'sync-quorum';
     const down = fallbacks.length === 0 ? fallbacks : lists.down(replicas);
-    const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down });
+    const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down, regionOf });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
-    this.#sent = { core, timeoutMs };
     // If this node is no longer a replica, it will discard the record that it fsynced, so the current replicas must fsync instead.
     const sync = syncedOnly || (this.#sync && !replicas.includes(self));
+    const remote =
+      regionOf &&
+      relays?.prepare({
+        placed,
+        groups,
+        core,
+        recordKey,
+        bytes,
+        sync,
+        timeoutMs,
+        deadlineMs,
+        span,
+        responded: (replica, response) => this.#responded(core, replica, response),
+        missed: (replica) => this.#missed(replica),
+      });
+    this.#sent = { core, timeoutMs, remote };
     const merge = { origin: 'write', sync } as const;
     for (const node of replicas) {
       if (node === self) continue;
+      if (remote?.covers(node) === true) continue;
       clientOf(node).merge(
         recordKey,
         bytes,
@@ -276,8 +288,11 @@ export class ReplicatedWrite {
       );
     }
     // If a learner misses the version, anti-entropy delivers it during the membership change.
-    for (const node of learners)
+    for (const node of learners) {
+      if (remote?.covers(node) === true) continue;
       clientOf(node).merge(recordKey, bytes, notSynced, timeoutMs, ignored, layoutVersion);
+    }
+    remote?.start();
     this.#decide(core);
     return core;
   }
@@ -363,6 +378,7 @@ export class ReplicatedWrite {
 
   #decide(core: WriteCore): void {
     if (this.#state === 'decided' || core !== this.#sent?.core) return;
+    this.#sent.remote?.advance();
     const step = core.step();
     if (step.kind === 'wait') {
       // A fallback node may respond synchronously, so the write may succeed or fail during this loop.
@@ -390,35 +406,11 @@ export class ReplicatedWrite {
       report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, layoutVersion },
     };
     if (replica.corruptionOf(recordKey) === this.#corruption) this.#response.resolve(result);
-    else this.#storeAgain(bytes).then(() => this.#response.resolve(result), this.#response.reject);
-  }
-
-  /**
-   * Stores the write again if the local record was found to be corrupt before the other replicas received the write. The local copy
-   * already counts toward the level, but a record restored from those replicas may lack the write. Rejects on failure.
-   */
-  async #storeAgain(bytes: Uint8Array): Promise<void> {
-    const { replica, repairs, clientOf, self, env } = this.#deps;
-    const { bucket, recordKey, deadlineMs } = this.#operation;
-    const merge = { origin: 'write', sync: this.#sync } as const;
-    for (let tries = 0; tries < storeAgainTries; tries++) {
-      const { placed } = this.#deps.replan(this.#operation);
-      const corruption = replica.corruptionOf(recordKey);
-      const response = await new Promise<MergeResponse>((resolve) =>
-        clientOf(self).merge(recordKey, bytes, merge, this.#remainingMs(), resolve, placed.layoutVersion),
+    else
+      storeAgain(this.#deps, this.#operation, bytes).then(
+        () => this.#response.resolve(result),
+        this.#response.reject,
       );
-      if (response.kind === 'merged') {
-        if (replica.corruptionOf(recordKey) === corruption) return;
-        continue;
-      }
-      if (response.reason !== 'record-damaged') break;
-      const { restorable } = await repairs.now(bucket, recordKey, deadlineMs);
-      // Too few replicas responded in time. More attempts would only delay the client.
-      if (!restorable || env.clock.monotonicMs() >= deadlineMs) break;
-    }
-    const problem =
-      "the key's record on this node was found corrupt during the write and could not be restored in time";
-    throw new OperationError({ kind: 'storage-failed', outcome: 'unknown', problem });
   }
 
   #sendToFallback(core: WriteCore, { fallback, target }: FallbackNode): void {

@@ -24,7 +24,8 @@ export type MessageFault =
 
 /** Splits received bytes into messages. A message that arrives in one piece is not copied. */
 export class MessageReader {
-  readonly #bytesMax: number;
+  /** The size limit of each message. */
+  bytesMax: number;
   readonly #onMessage: (message: Buffer) => void;
   /** The pieces of the incomplete message, and their total size. */
   #pieces: Buffer[] = [];
@@ -32,9 +33,9 @@ export class MessageReader {
   /** The length of the incomplete message including its prefix, or `undefined` until the prefix is complete. */
   #needed: number | undefined;
 
-  /** `bytesMax` limits each message. `onMessage` is called for each message in order, with a view of the received bytes. */
+  /** `onMessage` is called for each message in order, with a view of the received bytes. */
   constructor(bytesMax: number, onMessage: (message: Buffer) => void) {
-    this.#bytesMax = bytesMax;
+    this.bytesMax = bytesMax;
     this.#onMessage = onMessage;
   }
 
@@ -64,7 +65,7 @@ export class MessageReader {
     }
     while (rest.length >= prefixBytes) {
       const length = rest.readUInt32BE(1);
-      if (length > this.#bytesMax) return { kind: 'too-large', bytes: length };
+      if (length > this.bytesMax) return { kind: 'too-large', bytes: length };
       if (rest[0] !== 0) return { kind: 'compressed' };
       const end = prefixBytes + length;
       if (rest.length < end) {

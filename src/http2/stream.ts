@@ -249,6 +249,13 @@ export class Http2Stream implements SendingStream {
     if (!this.#host.isServer) this.abandon(errorCodes.none);
   }
 
+  /** Permanently enlarges the receive window by `bytes`. */
+  widen(bytes: number): void {
+    if (this.isHalfClosed || this.closed) return;
+    this.#receiveWindow += bytes;
+    this.#host.output.windowUpdate(this.id, bytes);
+  }
+
   /** Returns consumed bytes to the receive window. */
   credit(bytes: number): void {
     if (this.isHalfClosed || this.closed) return;

@@ -12,35 +12,20 @@ import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Admit } from '../peer-link/hello.ts';
+import { type LinkLimits, linkLimits } from '../peer-link/link-limits.ts';
 import type { PeerLinkDependencies } from '../peer-link/link-options.ts';
 import { PeerLink } from '../peer-link/peer-link.ts';
 import { PeerServer } from '../peer-link/peer-server.ts';
 import type { PeerCallHandlers, PeerServerDependencies } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
-import { addressEntry, NodeGossip, type NodeGossipDependencies } from './gossip/node-gossip.ts';
-import { Joining, type JoiningDependencies } from './joining.ts';
-import { Heartbeats, type HeartbeatsDependencies, hasSameAddress } from './liveness/heartbeats.ts';
+import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
+import { Joining } from './joining.ts';
+import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';
 import { AccrualLiveness, type Liveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
-import { PeerLocator, type PeerLocatorDependencies } from './peer-locator.ts';
+import { PeerLocator } from './peer-locator.ts';
+import type { PeersDependencies } from './peers-dependencies.ts';
 
-export interface PeersDependencies
-  extends JoiningDependencies,
-    PeerLocatorDependencies,
-    Omit<HeartbeatsDependencies, 'detector' | 'admit'> {
-  /** Returns the configuration digest that this node sends in its handshakes. */
-  readonly layoutDigest: () => string;
-  /** See `PeerServerDependencies`. */
-  readonly arrivedMs: () => number;
-  /** Called for a peer whose cluster map is newer than this node's. */
-  readonly onNewerMap: (node: NodeId) => void;
-  /** Called with the stream of a node that is waiting to be added to the cluster. */
-  readonly onJoining: (stream: FrameStream) => void;
-  readonly facts: NonNullable<NodeGossipDependencies['facts']>;
-}
-
-/** The number of bytes in each frame that are reserved for protocol overhead. */
-const envelopeBytes = 64 * 1024;
 /** The maximum total size of one peer's background calls in flight. No client waits for them. */
 const backgroundBytesMax = 16 * 1024 * 1024;
 /** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
@@ -72,6 +57,7 @@ export class Peers {
   readonly #admit: Admit = (hello, own) => this.#locator.admit(hello, own);
   /** One server for each kind of link. Empty until `start` is called. */
   #servers: readonly PeerServer[] = [];
+  #limits: LinkLimits;
   #listener: Listener | undefined;
   readonly #onViewChange = new Set<() => void>();
   #farewell: Timer | undefined;
@@ -81,6 +67,7 @@ export class Peers {
     this.#deps = dependencies;
     this.#config = config;
     const { env, layout, log } = dependencies;
+    this.#limits = linkLimits(config, layout.map);
     // Create the locator first, because it restores the addresses that the other components dial.
     this.#locator = new PeerLocator(
       dependencies,
@@ -146,6 +133,7 @@ export class Peers {
     for (const member of layout.others) this.#connect(member);
     layout.onRelocation(() => this.#membersChanged());
     layout.onChange((map, before) => {
+      this.#resize(linkLimits(config, map));
       this.#membersChanged();
       // This node's handshake has changed, so reconnect to any peers that rejected the previous handshake.
       if (map.origin !== before.origin) for (const { id } of layout.others) this.#isThere(id);
@@ -154,7 +142,7 @@ export class Peers {
 
   /** Starts serving calls with `handlers`, and connects to the peers. Throws NetworkError if the address is in use. */
   async start(handlers: PeerCallHandlers): Promise<void> {
-    const { queueBytesMax } = this.#config.peers;
+    const { queueBytesMax } = this.#limits;
     const server = this.#serverOf(handlers, queueBytesMax);
     const backgroundServer = this.#serverOf(handlers, Math.min(queueBytesMax, backgroundBytesMax));
     this.#servers = [server, backgroundServer];
@@ -358,6 +346,17 @@ export class Peers {
     env.timers.endOfTick(() => this.#viewChanged());
   }
 
+  /** Never lowers the limits, because records that grew under a larger N remain. */
+  #resize(limits: LinkLimits): void {
+    if (limits.frameBytesMax <= this.#limits.frameBytesMax) return;
+    this.#limits = limits;
+    const { queueBytesMax, messageBytesMax } = limits;
+    for (const { data, background } of this.#links.values())
+      for (const link of [data, background]) link.resize({ queueBytesMax, callBytesMax: messageBytesMax });
+    for (const server of this.#servers) server.resize({ replyBytesMax: messageBytesMax });
+    this.#servers[0]?.resize({ bytesInFlightMax: queueBytesMax });
+  }
+
   #forget(gone: readonly NodeId[]): void {
     const notAccepted = [...this.#links].filter(([, { data }]) => !data.connected).map(([node]) => node);
     for (const node of gone) {
@@ -388,6 +387,7 @@ export class Peers {
         onNewerMap: (node) => this.#deps.onNewerMap(node as NodeId),
         checkStore: this.#heartbeats.checkStore,
         onMismatch,
+        wanTrafficOf: (node) => this.#deps.wanTrafficOf?.(node),
         responding: (node) => this.#heartbeats.peer(node),
         onHandshake: (node) => this.#isThere(node as NodeId),
         onRejected: ({ node, reason }) =>
@@ -395,7 +395,7 @@ export class Peers {
         onMalformed: ({ node, message }) =>
           log.error({ peer: node }, `disconnected ${node ?? 'a caller'}: ${message}`),
       } satisfies Required<PeerServerDependencies>,
-      { bytesInFlightMax, replyBytesMax: this.#config.peers.frameBytesMax - envelopeBytes },
+      { bytesInFlightMax, replyBytesMax: this.#limits.messageBytesMax },
     );
   }
 
@@ -416,6 +416,7 @@ export class Peers {
       layoutVersion: () => layout.version,
       onNewerMap: () => this.#deps.onNewerMap(peer as NodeId),
       onRejected,
+      wanTrafficOf: (node) => this.#deps.wanTrafficOf?.(node),
       checkStore: this.#heartbeats.checkStore,
     };
     return new PeerLink(dependencies, {
@@ -424,8 +425,8 @@ export class Peers {
       channel,
       backoffMsMin: peers.reconnectMs,
       backoffMsMax: peers.reconnectMsMax,
-      queueBytesMax: peers.queueBytesMax,
-      callBytesMax: peers.frameBytesMax - envelopeBytes,
+      queueBytesMax: this.#limits.queueBytesMax,
+      callBytesMax: this.#limits.messageBytesMax,
     });
   }
 

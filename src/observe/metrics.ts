@@ -8,6 +8,7 @@ import { ClientOperations } from './client-operations.ts';
 import { ClusterMetrics } from './cluster-metrics.ts';
 import { type CounterSeries, Family, type HistogramSeries, MetricSet } from './instruments.ts';
 import { LinearizableMetrics } from './linearizable-metrics.ts';
+import { WanMetrics } from './wan-metrics.ts';
 
 /** The series that a successful request updates, for one combination of method, bucket and level. */
 interface RequestSeries {
@@ -26,6 +27,7 @@ const valueBoundsBytes = [0, 64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048
 export class Metrics extends MetricSet {
   readonly cluster = new ClusterMetrics(this.registry);
   readonly linearizable = new LinearizableMetrics(this.registry);
+  readonly wan = new WanMetrics(this.registry);
   readonly clientOperations = new ClientOperations(latencyBoundsSeconds);
 
   readonly #requestsTotal = this.counter(
@@ -111,7 +113,7 @@ export class Metrics extends MetricSet {
     'kindred_hints_dropped_total',
     'Dropped hints. Anti-entropy repairs the affected keys instead. `reason` is `full` (`hints.bytes_max` was reached), ' +
       '`too-old` (`hints.age_ms_max` elapsed), `too-many-waiting` (the disk is too slow), `outdated` (the target has since collected ' +
-      'tombstones) or `no-bucket` (the bucket was deleted).',
+      'tombstones), `no-bucket` (the bucket was deleted) or `no-copies` (the bucket has no copies in this region).',
     'target',
     'reason',
   );

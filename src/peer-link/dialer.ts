@@ -123,6 +123,11 @@ export class Dialer<Response extends { readonly hello?: HelloReply | undefined }
     this.#isWritable = this.#stream?.send(frame) ?? false;
   }
 
+  /** See `FrameStream.widen`. */
+  widen(bytes: number): void {
+    this.#stream?.widen?.(bytes);
+  }
+
   /** Closes the current stream and schedules the next attempt. */
   disconnect(disconnect: Disconnect): void {
     const stream = this.#detach();

@@ -10,7 +10,9 @@ import type { HeaderBlock } from '../http2/hpack-encoder.ts';
 import type { Http2Stream, StreamReceiver } from '../http2/stream.ts';
 
 export interface FrameStreamOptions {
+  /** May increase while the stream is open. */
   readonly frameBytesMax: number;
+  readonly windowBytes: number;
   readonly sendBytesMax: number;
   readonly closeGraceMs: number;
 }
@@ -125,6 +127,10 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
     return this.#end.impostor?.(id);
   }
 
+  widen(bytes: number): void {
+    if (bytes > this.#options.windowBytes) this.#stream.widen(bytes - this.#options.windowBytes);
+  }
+
   close(): void {
     if (this.#closing || this.#finished) return;
     this.#endAfterQueued();
@@ -179,6 +185,7 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
   #read(bytes: Buffer): void {
     this.#stream.credit(bytes.length);
     if (this.#isDeaf) return;
+    this.#reader.bytesMax = this.#options.frameBytesMax + checksumBytes;
     const fault = this.#reader.read(bytes);
     if (fault !== undefined) this.#breakOff(this.#faultError(fault));
   }

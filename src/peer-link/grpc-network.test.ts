@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { crc32 } from 'node:zlib';
 import * as grpc from '@grpc/grpc-js';
 import { afterEach, expect, test } from 'vitest';
-import type { NetworkError } from '../env/network.ts';
+import type { FrameStream, NetworkError } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { GrpcNetwork } from './grpc-network.ts';
 
@@ -256,4 +256,21 @@ test('a frame that is corrupted in transit breaks the connection and is not deli
   expect(received.map((frame) => Buffer.from(frame))).toEqual([Buffer.from(good)]);
   expect(await closed).toBeDefined();
   proxy.close();
+});
+
+test('an open stream takes a larger window and larger frames', async () => {
+  const mib = 2 ** 20;
+  const growing = new GrpcNetwork({ env }, { closeGraceMs: 100, frameBytesMax: mib });
+  const accepted = Promise.withResolvers<FrameStream>();
+  const listener = await growing.listen({ host, port: 0 }, (_channel, stream) => accepted.resolve(stream));
+  const dialed = growing.dial({ host, port: listener.port }, 'background');
+  const receiver = await accepted.promise;
+  receiver.widen?.(16 * mib);
+  growing.allowFrames(4 * mib);
+  // Nothing reads the frame yet, so it can leave the sender only if it fits in the window.
+  expect(dialed.send(new Uint8Array(4 * mib))).toBe(false);
+  await new Promise<void>((resolve) => dialed.onDrain(resolve));
+  const frame = await new Promise<Uint8Array>((resolve) => receiver.onFrame(resolve));
+  expect(frame.length).toBe(4 * mib);
+  await growing.close();
 });

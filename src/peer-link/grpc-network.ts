@@ -83,7 +83,7 @@ const flushLater = (flush: () => void): void => process.nextTick(flush);
 export class GrpcNetwork implements Network {
   readonly #env: Env;
   readonly #sockets: PeerSockets;
-  readonly #options: Required<GrpcNetworkOptions>;
+  readonly #options: Required<GrpcNetworkOptions> & { frameBytesMax: number };
   readonly #connectionOptions: ConnectionOptions;
   readonly #streams = new Set<GrpcFrameStream>();
   readonly #listeners = new Set<Listener>();
@@ -116,6 +116,11 @@ export class GrpcNetwork implements Network {
       keepaliveMs,
       keepaliveTimeoutMs,
     };
+  }
+
+  /** Raises the frame size limit of all streams, including those that are open. */
+  allowFrames(bytes: number): void {
+    this.#options.frameBytesMax = Math.max(this.#options.frameBytesMax, bytes);
   }
 
   async listen(

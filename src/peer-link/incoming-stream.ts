@@ -32,6 +32,7 @@ import type {
   PeerServerDependencies,
   ServingLimits,
 } from './served-calls.ts';
+import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
 
 /**
  * A peer is disconnected when its queued replies exceed `bytesInFlightMax` times this factor. The queue can grow beyond
@@ -70,6 +71,7 @@ export class IncomingStream {
   readonly #counters: PeerServerCounters;
   readonly #owner: StreamOwner;
   readonly #onUnexpected: (error: unknown) => void;
+  #wan: WanTraffic | undefined;
   #callBytesInFlight = 0;
   readonly #waiting = new SharedWait<{
     readonly id: number;
@@ -204,6 +206,8 @@ export class IncomingStream {
     this.#send(ExchangeResponse.encode({ replies: [], hello: reply }).finish());
     if (reply.accepted) this.caller = hello;
     else this.close();
+    this.#wan = this.caller && this.#deps.wanTrafficOf?.(this.caller.nodeId);
+    if (this.#wan !== undefined) this.#stream.widen?.(wanWindowBytes);
   }
 
   #wrongLayout(id: number, theirs: number): void {
@@ -356,9 +360,10 @@ export class IncomingStream {
         if (this.#deps.env.rarePath('peer-replies-cut-short')) break;
       }
       this.#replyBytesWaiting -= frameBytes;
-      this.#send(
-        encodeReplies(from === 0 && taken === replies.length ? replies : replies.slice(from, taken)),
-      );
+      const sent = from === 0 && taken === replies.length ? replies : replies.slice(from, taken);
+      const frame = encodeReplies(sent);
+      this.#wan?.sentReplies(frame, sent);
+      this.#send(frame);
     }
     this.#replies = taken === replies.length ? [] : replies.slice(taken);
     this.#replySizes = taken === replies.length ? [] : sizes.slice(taken);

@@ -2,6 +2,7 @@
 
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { DialerDependencies, DialerOptions, DialTarget } from './dialer.ts';
+import type { WanTrafficOf } from './wan-traffic.ts';
 
 export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloTimeoutMs'> {
   /** The channel to connect on. Default `data`. Use `background` for calls that no client waits for. */
@@ -51,4 +52,5 @@ export interface PeerLinkDependencies extends DialerDependencies {
   readonly onRejected?: (reason: string) => void;
   /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */
   readonly checkStore?: (peer: Hello) => string | undefined;
+  readonly wanTrafficOf?: WanTrafficOf;
 }

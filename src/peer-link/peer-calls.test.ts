@@ -33,6 +33,9 @@ const callBody: fc.Arbitrary<CallBody> = fc.oneof(
       receiverMark: id,
     })
     .map((value) => ({ $case: 'merge' as const, value })),
+  fc
+    .record({ key: bytes, record: bytes, sync: flag, wanted: small })
+    .map((value) => ({ $case: 'relay' as const, value })),
   fc.record({ operation: bytes }).map((value) => ({ $case: 'forwarded' as const, value })),
   fc.record({ key: bytes, requestId: bytes }).map((value) => ({ $case: 'find' as const, value })),
   fc
@@ -114,6 +117,9 @@ const replyBody: fc.Arbitrary<ReplyBody> = fc.oneof(
   fc
     .record({ found: flag, dot: fc.option(dot, { nil: undefined }) })
     .map((value) => ({ $case: 'found' as const, value })),
+  fc
+    .record({ replicas: fc.array(fc.record({ node: text, synced: flag }), { maxLength: 30 }) })
+    .map((value) => ({ $case: 'relayed' as const, value })),
   fc.record({ stored: flag }).map((value) => ({ $case: 'hintKept' as const, value })),
   fc.record({ ready: flag, hashes: bytes }).map((value) => ({ $case: 'treeHashes' as const, value })),
   fc

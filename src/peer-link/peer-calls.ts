@@ -2,8 +2,8 @@
  * The table of all calls between nodes, with their replies, maximum sizes, allowed channels and preconditions. It drives the
  * encoder, the sending side (`peer-link.ts`) and the serving side (`peer-server.ts`).
  *
- * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add an entry here, and add a handler in the `*-calls.ts` file
- * of its service.
+ * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add its reply to `call-types.ts` and an entry here, and add a
+ * handler in the `*-calls.ts` file of its service.
  *
  * Frames are written backward, in one pass into one buffer. The generated encoder instead builds each nested message in its own
  * array and copies it into the parent. For a 10 KiB record, that takes four copies, four allocations and a third of the sender's
@@ -27,10 +27,9 @@ import {
   ReadHealth,
   ReadRange,
   ReadTree,
-  type ReplicaCall,
+  RecordRelayed,
   ReplicaError,
   type ReplicaError_Kind,
-  type ReplicaReply,
   ScannedPartition,
   ScanPartition,
   TellMap,
@@ -38,77 +37,18 @@ import {
   TreeHashes,
   VoteOnMap,
 } from '../gen/kindred/peer/v1/peer.ts';
+import type { CallBody, CallName, Message, PeerCall, ReplyBody } from './call-types.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
-export type CallBody = NonNullable<ReplicaCall['call']>;
-export type ReplyBody = NonNullable<ReplicaReply['reply']>;
-/** The name of a call's field in `ReplicaCall`. */
-export type CallName = CallBody['$case'];
-/** The request message of a call. */
-export type CallOf<Name extends CallName> = Extract<CallBody, { readonly $case: Name }>['value'];
-
-/** The name of the reply to each call. */
-interface ReplyNames {
-  read: 'stored';
-  merge: 'merged';
-  forwarded: 'operationResult';
-  find: 'found';
-  keepHint: 'hintKept';
-  readTree: 'treeHashes';
-  listLeaf: 'leafEntries';
-  endComparison: 'comparisonEnded';
-  tellMap: 'toldMap';
-  voteOnMap: 'mapVote';
-  readChange: 'changeProgress';
-  readRange: 'recordRange';
-  askOwner: 'ownerAnswer';
-  leadKey: 'keyLed';
-  scanPartition: 'scannedPartition';
-  followChanges: 'followedChanges';
-  readHealth: 'memberHealth';
-  barrierStep: 'barrierProgress';
-}
-
-/** The calls that every release supports. Don't add new calls to this list. */
-export type OriginalCallName =
-  | 'read'
-  | 'merge'
-  | 'forwarded'
-  | 'find'
-  | 'keepHint'
-  | 'readTree'
-  | 'listLeaf'
-  | 'endComparison';
-
-/** The calls whose handlers may delay a reply until a shared disk batch is written (`PeerResponse`). */
-export type BatchedCallName = 'merge' | 'askOwner' | 'leadKey';
-
-/** The message that a peer returns for a call. */
-export type ReplyTo<Name extends CallName> = Extract<
+export type {
+  BatchedCallName,
+  CallBody,
+  CallName,
+  CallOf,
+  OriginalCallName,
   ReplyBody,
-  { readonly $case: ReplyNames[Name] }
->['value'];
-
-/** The encoder of one message type. */
-interface Message<Value> {
-  /** The field number in the `oneof` of `ReplicaCall` or `ReplicaReply`. */
-  readonly field: number;
-  /** Returns an upper bound on the encoded size. Must be cheap, because queue limits and frame splitting use it. */
-  readonly bytesMax: (value: Value) => number;
-  /** Writes the fields in reverse order. */
-  readonly write: (frame: FrameWriter, value: Value) => void;
-}
-
-interface PeerCall<Name extends CallName> extends Message<CallOf<Name>> {
-  /** The reply on success. */
-  readonly reply: { readonly name: ReplyNames[Name] } & Message<ReplyTo<Name>>;
-  /** True if the call may be sent only on the background channel, because no client waits for it. */
-  readonly background: boolean;
-  /** True if the call has no key, so it's served even when the two nodes have different maps. */
-  readonly unplaced?: true;
-  /** True if only a node that has joined may serve the call, because the handler assigns a dot or stores a watermark. */
-  readonly needsJoined: boolean;
-}
+  ReplyTo,
+} from './call-types.ts';
 
 /** The overhead of the ID, timeout, tags and lengths for one call or reply. */
 export const envelopeBytes = 48;
@@ -159,6 +99,24 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
         frame.flag(2, synced);
         frame.flag(1, changed);
       },
+    },
+    background: false,
+    needsJoined: false,
+  },
+  relay: {
+    field: 25,
+    bytesMax: ({ key, record }) => key.byteLength + record.byteLength,
+    write: (frame, { key, record, sync, wanted }) => {
+      frame.number(4, wanted);
+      frame.flag(3, sync);
+      frame.bytes(2, record);
+      frame.bytes(1, key);
+    },
+    reply: {
+      name: 'relayed',
+      field: 25,
+      bytesMax: ({ replicas }) => replicas.reduce((bytes, { node }) => bytes + node.length * 3 + 8, 0),
+      write: encodedBy(RecordRelayed),
     },
     background: false,
     needsJoined: false,

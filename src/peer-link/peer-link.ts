@@ -25,6 +25,8 @@ import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
 import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
 import { type CallBody, callBytes, peerCalls } from './peer-calls.ts';
+import { type Call, remainingMs } from './pending-call.ts';
+import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
 
 type LinkCounter =
   | 'connects'
@@ -41,29 +43,10 @@ export type LinkState =
   | { readonly kind: 'connected'; readonly peer: Hello }
   | { readonly kind: 'disconnected'; readonly reason: DisconnectReason; readonly message: string };
 
-interface Call {
-  readonly id: number;
-  /** The time that remains until the deadline, computed when the call is sent. */
-  timeoutMs: number;
-  /** The call's body. It's cleared once the call is sent, so that payloads don't stay in memory while a peer is slow. */
-  call: CallBody | undefined;
-  readonly trace: TraceContext | undefined;
-  readonly isRead: boolean;
-  readonly bytes: number;
-  readonly startedMs: number;
-  readonly deadlineMs: number;
-  /** The version of the cluster map that was used to route the call. */
-  readonly placedBy: number;
-  readonly callback: (outcome: CallOutcome) => void;
-  state: 'queued' | 'sent' | 'ended';
-}
-
 /** If the deadline timer fires late by more than this amount, the process is assumed to have stalled. */
 const stallMs = 1_000;
 /** While calls are pending, the link checks for silence this many times per `silentMsMax`. */
 const silenceChecks = 25;
-/** ReplicaCall.timeout_ms is a uint32. */
-const timeoutMsMax = 0xffff_ffff;
 
 export class PeerLink {
   /** Totals since the link was created. `unknownReplies` counts replies to calls that had already ended or never existed. */
@@ -80,11 +63,12 @@ export class PeerLink {
   };
   readonly #deps: PeerLinkDependencies;
   readonly #env: Env;
-  readonly #options: PeerLinkOptions & typeof linkDefaults;
+  #options: PeerLinkOptions & typeof linkDefaults;
   readonly #dialer: Dialer<ExchangeResponse>;
   readonly #latency = new LatencyWindow();
   readonly #stateListeners: ((state: LinkState) => void)[] = [];
   readonly #isNewRejection = firstOccurrences(100);
+  #wan: WanTraffic | undefined;
   #dialedMs = 0;
   /** How long the last successful attempt took to connect and complete the handshake. */
   #handshakeMs: number | undefined;
@@ -157,6 +141,11 @@ export class PeerLink {
   recheck(): void {
     const rejection = this.peer && incompatibility(this.peer, this.#deps.hello());
     if (rejection !== undefined) this.#dialer.disconnect({ reason: 'refused', message: rejection });
+  }
+
+  /** Changes the size limits for later calls. */
+  resize(limits: Required<Pick<PeerLinkOptions, 'queueBytesMax' | 'callBytesMax'>>): void {
+    this.#options = { ...this.#options, ...limits };
   }
 
   get connected(): boolean {
@@ -301,6 +290,7 @@ export class PeerLink {
       this.counters.callsSent += calls.length;
       this.#silence.sent(nowMs);
       const frame = encodeCalls(placedBy, calls);
+      this.#wan?.sentCalls(frame, calls);
       for (const call of calls) call.call = undefined;
       this.counters.framesSent++;
       dialer.send(frame);
@@ -409,6 +399,8 @@ export class PeerLink {
   #connected(peer: Hello): void {
     this.#handshakeMs = this.#env.clock.monotonicMs() - this.#dialedMs;
     this.counters.connects++;
+    this.#wan = this.#deps.wanTrafficOf?.(this.#options.peer);
+    if (this.#wan !== undefined) this.#dialer.widen(wanWindowBytes);
     this.#notify({ kind: 'connected', peer });
     this.#noteMapVersion(peer.mapNumber);
   }
@@ -450,9 +442,4 @@ export class PeerLink {
   #notify(state: LinkState): void {
     for (const listener of this.#stateListeners) listener(state);
   }
-}
-
-/** Returns the time left, but at least 1 ms. The peer treats 0 as expired, and expiring the call is the local timer's job. */
-function remainingMs(call: Call, nowMs: number): number {
-  return Math.max(1, Math.min(timeoutMsMax, Math.floor(call.deadlineMs - nowMs)));
 }

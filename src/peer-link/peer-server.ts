@@ -56,6 +56,11 @@ export class PeerServer {
     return calls;
   }
 
+  /** Changes the size limits of all streams, including those that are open. */
+  resize(limits: Partial<ServingLimits>): void {
+    Object.assign(this.#limits, limits);
+  }
+
   /** Serves a `data` or `background` stream. */
   accept(stream: FrameStream): void {
     if (!this.#acceptor.accept(stream)) return;

@@ -4,6 +4,7 @@ import type { Hello, TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
 import type { BatchedCallName, CallName, CallOf, OriginalCallName, ReplyBody } from './peer-calls.ts';
+import type { WanTrafficOf } from './wan-traffic.ts';
 
 export interface CallContext {
   /** The caller's node ID. */
@@ -92,6 +93,7 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   /** Called with handler errors that indicate a bug. The peer learns only that the call failed. */
   readonly onUnexpected?: (error: unknown) => void;
   readonly layout: ServedLayout;
+  readonly wanTrafficOf?: WanTrafficOf;
   /** Called for a caller whose map is newer than this node's. */
   readonly onNewerMap?: (node: string) => void;
   /** Called for every stream that is closed because of an invalid frame. */

@@ -62,7 +62,11 @@ function serve(span: Span, body: CallBody, handle: () => ReturnType<Handler>): R
       return;
     }
     // Acceptors fsync every write.
-    traceDiskWrite(span, response.after, body.$case !== 'merge' || body.value.sync);
+    traceDiskWrite(
+      span,
+      response.after,
+      (body.$case !== 'merge' && body.$case !== 'relay') || body.value.sync,
+    );
     response.after.then(() => responded(response.reply), failed);
   };
   try {

@@ -70,6 +70,12 @@ export class PlacedRecords {
     return this.#deps.replica.readDisk(this.place(recordKey));
   }
 
+  /** Returns the key's record, including pending changes, or `undefined` if it is absent or corrupt. Throws like `read`. */
+  newest(recordKey: Uint8Array): Uint8Array | undefined {
+    const newest = this.#deps.replica.pending.newest(this.place(recordKey));
+    return newest.kind === 'found' ? newest.bytes : undefined;
+  }
+
   /** Returns true if a hint must be rejected. Throws MalformedError if the key or the record is invalid. */
   isHintOutdated(recordKey: Uint8Array, record: Uint8Array, receiverMark: number): boolean {
     return this.#deps.isHintOutdated(this.place(recordKey), record, receiverMark);

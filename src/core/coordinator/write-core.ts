@@ -8,9 +8,17 @@
 
 import { assert } from '../assert.ts';
 import type { NodeId } from '../identity.ts';
-import { allBits, bitsOfGroups, countBits, type ResponseGroup, replicasMax } from './consistency-level.ts';
+import {
+  allBits,
+  bitsOfGroups,
+  countBits,
+  type RegionOf,
+  type ResponseGroup,
+  replicasMax,
+} from './consistency-level.ts';
 import type { ReplicaFailure, ReplicaFailureReason } from './failure.ts';
 import { type OperationError, type Shortfall, shortfallOf, unmetLevel } from './failure.ts';
+import { replaceable } from './regional-handoff.ts';
 
 export type WriteStep =
   | { readonly kind: 'wait' }
@@ -29,7 +37,12 @@ export interface WriteCoreOptions {
   readonly fallbacks?: readonly NodeId[];
   /** For sloppy handoff, the replicas that are probably down. They may still respond, but the write doesn't wait for them. */
   readonly down?: readonly NodeId[];
+  /** If set, a fallback node stores hints only for replicas in its own region. */
+  readonly regionOf?: RegionOf | undefined;
 }
+
+/** `held` means that the replica has acknowledged the write or has a hint on a fallback node. */
+export type ReplicaState = 'held' | 'silent' | 'failed';
 
 /** A node that is asked to store a hint for an unreachable replica. */
 export interface FallbackNode {
@@ -58,11 +71,13 @@ export class WriteCore {
   #fallbackNodes: Map<NodeId, NodeId> | undefined;
   /** The target replicas in `#fallbackNodes`, as a bitmask. */
   #askedBits = 0;
-  #nextFallback = 0;
+  /** The fallback nodes that have not been asked yet. */
+  #unasked: readonly NodeId[];
 
   constructor(options: WriteCoreOptions) {
     this.#options = options;
-    const { homes: replicas, groups, down = none } = options;
+    const { homes: replicas, groups, down = none, fallbacks = none } = options;
+    this.#unasked = fallbacks;
     assert(replicas.length <= replicasMax, 'a key can have at most 30 replicas');
     this.#silentBits = 2 ** replicas.length - 1;
     this.#groupBits = bitsOfGroups(groups, replicas);
@@ -104,19 +119,18 @@ export class WriteCore {
    * `fallbackFailed`.
    */
   fallbackNodes(): readonly FallbackNode[] {
-    const { fallbacks = none } = this.#options;
-    if (this.#missing === undefined || this.#nextFallback >= fallbacks.length) return none;
+    if (this.#missing === undefined || this.#unasked.length === 0) return none;
     const asked: FallbackNode[] = [];
-    for (;;) {
-      const fallback = fallbacks[this.#nextFallback];
-      const target = fallback === undefined ? undefined : this.#takeMissing();
-      if (fallback === undefined || target === undefined) return asked;
-      this.#nextFallback++;
+    for (const fallback of this.#unasked) {
+      const target = this.#takeMissing(fallback);
+      if (target === undefined) continue;
+      this.#unasked = this.#unasked.filter((node) => node !== fallback);
       this.#fallbackNodes ??= new Map();
       this.#fallbackNodes.set(fallback, target);
       this.#askedBits |= this.#bitOf(target);
       asked.push({ fallback, target });
     }
+    return asked;
   }
 
   /** Records that the fallback node has durably stored its hint. */
@@ -135,16 +149,18 @@ export class WriteCore {
     this.#missing.unshift(target);
   }
 
-  /** Marks all outstanding requests as timed out. */
+  /** Marks all outstanding requests that count toward the level as timed out. */
   expire(): void {
-    for (const node of this.#options.homes) this.failed(node, 'timed-out');
+    const { homes: replicas, groups } = this.#options;
+    for (const node of replicas)
+      if (groups.some(({ nodes }) => nodes.includes(node))) this.failed(node, 'timed-out');
     for (const fallback of [...(this.#fallbackNodes?.keys() ?? none)])
       this.fallbackFailed(fallback, 'timed-out');
-    this.#nextFallback = Number.POSITIVE_INFINITY;
+    this.#unasked = none;
   }
 
   step(): WriteStep {
-    const { groups, fallbacks = none } = this.#options;
+    const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
     let isMet = true;
     for (let at = 0; at < groups.length; at++) {
@@ -157,10 +173,16 @@ export class WriteCore {
       if (held + silent >= responses) continue;
       // The total may be too high, because a replica is counted twice while both it and its fallback node have yet to respond.
       const asked = countBits(this.#askedBits & bits);
-      const toAsk = Math.max(0, Math.min(fallbacks.length - this.#nextFallback, this.#missingIn(bits)));
+      const toAsk = this.#replaceableIn(bits);
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
     }
     return isMet ? { kind: 'done' } : { kind: 'wait' };
+  }
+
+  stateOf(replica: NodeId): ReplicaState {
+    const bit = this.#bitOf(replica);
+    if (((this.#ackedBits | this.#hintedBits) & bit) !== 0) return 'held';
+    return (this.#silentBits & bit) === 0 ? 'failed' : 'silent';
   }
 
   /** True once every replica has responded or failed. */
@@ -201,16 +223,17 @@ export class WriteCore {
   }
 
   /**
-   * Removes a replica from `#missing` and returns it. It picks the replica that belongs to the most groups that need more
-   * responses. A group needs more if its received and expected responses don't meet the level. Replicas that are probably down are
-   * not expected to respond.
+   * Removes a replica that `fallback` may replace from `#missing`, and returns it. It picks the replica that belongs to the most
+   * groups that need more responses. A group needs more if its received and expected responses don't meet the level. Replicas that
+   * are probably down are not expected to respond.
    */
-  #takeMissing(): NodeId | undefined {
-    const { groups } = this.#options;
+  #takeMissing(fallback: NodeId): NodeId | undefined {
+    const { groups, regionOf } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
     let best = -1;
     let bestHelps = 0;
     for (const [index, node] of (this.#missing ?? none).entries()) {
+      if (regionOf?.(node) !== regionOf?.(fallback)) continue;
       let helps = 0;
       for (let at = 0; at < groups.length; at++) {
         const bits = this.#bitsOfGroup(at);
@@ -258,8 +281,11 @@ export class WriteCore {
     return bit;
   }
 
-  #missingIn(bits: number): number {
-    return this.#missing === undefined ? 0 : countBits(this.#bitsOf(this.#missing) & bits);
+  /** Returns how many of a group's missing replicas can still get a fallback node. */
+  #replaceableIn(bits: number): number {
+    const { regionOf = () => undefined } = this.#options;
+    const missing = (this.#missing ?? none).filter((node) => (this.#bitOf(node) & bits) !== 0);
+    return replaceable(missing, this.#unasked, regionOf);
   }
 
   #noteFailure(node: NodeId, reason: ReplicaFailureReason): void {

@@ -44,6 +44,32 @@ export function blocksChange(map: ChangingMap, self: NodeId, { groups, learners 
   return groups.length > 1 || learners.length > 0;
 }
 
+/** A node's view of the regions. */
+export interface HintRegions {
+  /** The node's region, or `undefined` if the cluster has no regions. */
+  readonly region: string | undefined;
+  regionOf(node: string): string | undefined;
+}
+
+/** Whether the target is in another region. Hints for such a target never count toward a consistency level. */
+export function isRemoteTarget(layout: HintRegions, target: NodeId): boolean {
+  return layout.region !== undefined && layout.regionOf(target) !== layout.region;
+}
+
+/** Whether the node's region has replicas or learners of the key. If it doesn't, the node must not store the key, even in a hint. */
+export function isResident(
+  layout: HintRegions & { ownersOfKey(recordKey: Uint8Array): PartitionOwners | undefined },
+  recordKey: Uint8Array,
+): boolean {
+  if (layout.region === undefined) return true;
+  const owners = layout.ownersOfKey(recordKey);
+  const isNear = (node: NodeId): boolean => layout.regionOf(node) === layout.region;
+  return owners !== undefined && (owners.homes.some(isNear) || owners.learners.some(isNear));
+}
+
+/** Hints for other regions may use this fraction of each limit, so that a long cut leaves room for local hints. */
+export const remoteShare = 0.5;
+
 /** Durable watermarks of the store that receives a hint. */
 export interface HintMarks {
   /**

@@ -2,6 +2,8 @@ import type { Config } from '../../config/config.ts';
 import { Coordinator } from '../../coordinator/coordinator.ts';
 import type { HintedWrites } from '../../coordinator/hinted-write.ts';
 import type { LocalReplica } from '../../coordinator/local-replica.ts';
+import { RegionRelay } from '../../coordinator/region-relay.ts';
+import { RelaySender } from '../../coordinator/relay-sender.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { SiblingAlarm } from '../../observe/sibling-alarm.ts';
 import type { Foundation } from '../foundation.ts';
@@ -39,6 +41,7 @@ export function wireCoordinator(
       clientOf: replicaClients(layout, local, (node) => peers.link(node)),
       replica,
       hints,
+      relays: new RelaySender({ env, peers, metrics: metrics.wan }),
       health: peers,
       metrics,
       siblingAlarm,
@@ -47,4 +50,19 @@ export function wireCoordinator(
     },
     { ...config.reads, repairsMax },
   );
+}
+
+export function wireRelay(
+  { env: { clock }, layout }: Foundation,
+  { records }: ReplicaParts,
+  { peers, hints, coordinator }: { peers: Peers; hints: HintedWrites; coordinator: Coordinator },
+): RegionRelay {
+  return new RegionRelay({
+    clock,
+    layout,
+    records,
+    peers,
+    hints,
+    repairLater: (bucket, recordKey) => coordinator.repairLater(bucket, recordKey),
+  });
 }

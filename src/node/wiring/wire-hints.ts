@@ -14,7 +14,12 @@ import type { ReplicaParts } from './wire-replica.ts';
 /** How long past its deadline a write may still store a hint, for example after waiting for replica responses or for the disk. */
 export const hintLateMs = 5_000;
 
-const replayLimits = { intervalMs: 500, inFlightMax: 32, bytesInFlightMax: 8 * 1024 * 1024 };
+const replayLimits = {
+  intervalMs: 500,
+  inFlightMax: 32,
+  remoteInFlightMax: 1_024,
+  bytesInFlightMax: 8 * 1024 * 1024,
+};
 
 export function keepHints(
   foundation: Foundation,

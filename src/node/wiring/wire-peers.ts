@@ -10,7 +10,10 @@ import { ownHello } from '../../membership/own-hello.ts';
 import { Peers } from '../../membership/peers.ts';
 import { guardStore } from '../../membership/store-guard.ts';
 import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
+import { linkLimits } from '../../peer-link/link-limits.ts';
 import { routedSockets } from '../../peer-link/peer-sockets.ts';
+import { wanTrafficOf } from '../../peer-link/wan-traffic.ts';
+
 import { newestFormat } from '../../storage/stores/identity-format.ts';
 import type { Foundation } from '../foundation.ts';
 import { followMissedMap, type LearnFrom } from '../missed-map.ts';
@@ -35,9 +38,11 @@ export function wirePeers(
   const exchangeLog = replica.gc.exchanges;
   const { startedAtMicros: generation, onNewerMap, onJoining } = options;
   const reads = options.newestFormat ?? newestFormat;
-  const { frameBytesMax } = config.peers;
+  const { frameBytesMax } = linkLimits(config, layout.map);
   const sockets = routedSockets(config.peers.routes, security?.peers);
   const network = options.network ?? new GrpcNetwork({ env, sockets }, { frameBytesMax });
+  if (network instanceof GrpcNetwork)
+    layout.onChange((map) => network.allowFrames(linkLimits(config, map).frameBytesMax));
   const peers: Peers = new Peers(
     {
       env,
@@ -58,6 +63,7 @@ export function wirePeers(
         onValidStore: (peer) => formats.checkHandshake(peer),
       }),
       ...approversOf(identity, layout),
+      wanTrafficOf: wanTrafficOf(layout, foundation.metrics.wan),
       arrivedMs: () => background.arrivedMs,
       storedMark: () => identity.storedMark,
       onMismatch: (caller) => void followMissedMap(foundation, store, caller, onNewerMap),

@@ -25,7 +25,7 @@ export interface ReconfigurationParts {
 }
 
 export function wireReconfiguration(
-  { env, log, layout, background }: Foundation,
+  { env, log, layout, background, metrics }: Foundation,
   parts: {
     readonly replica: ReplicaParts;
     readonly peers: Peers;
@@ -54,7 +54,7 @@ export function wireReconfiguration(
     lateWrites,
     unownedRecords: new UnownedRecords({ ...shared, trees, recordCache }),
     droppedBuckets,
-    hints: new HintTransfer({ ...shared, hints: store.hints, replay }),
+    hints: new HintTransfer({ ...shared, metrics, hints: store.hints, replay }),
     diskFree: () => space?.last?.free ?? 0,
     settledEpoch: () =>
       findSettledEpoch({

@@ -30,7 +30,7 @@ import type { NodeOverrides } from '../node-overrides.ts';
 import { openStore } from '../open-store.ts';
 import { adoptStoredMap } from '../stored-map.ts';
 import { type AntiEntropyParts, antiEntropyCalls, wireAntiEntropy } from './wire-anti-entropy.ts';
-import { wireCoordinator } from './wire-coordinator.ts';
+import { wireCoordinator, wireRelay } from './wire-coordinator.ts';
 import { keepHints, replayHints } from './wire-hints.ts';
 import { wireKeyValue } from './wire-key-value.ts';
 import { type LinearizableParts, linearizableCalls, wireLinearizable } from './wire-linearizable.ts';
@@ -102,6 +102,7 @@ export async function wireNode(
     { replica, tombstones, peers, hints: hints.writes, local },
     config,
   );
+  const relay = wireRelay(foundation, replica, { peers, hints: hints.writes, coordinator });
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
   const storeRebuild = new StoreRebuild(
@@ -149,7 +150,7 @@ export async function wireNode(
   );
   const peerCalls: PeerCallHandlers = {
     ...watchCalls,
-    ...replicaCalls(replica.records),
+    ...relay.calls(replicaCalls(replica.records)),
     ...hints.calls,
     ...antiEntropyCalls(layout, replica, storeRebuild, () => changes.feed.writtenPlace),
     ...changing.reconfiguration.calls,

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { brokenDisk } from '../../../test/support/fakes/controlled-engine.ts';
 import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
 import { a, b, bucket, keyOf, openStore, written } from '../../../test/support/services/hinting-node.ts';
@@ -69,4 +69,20 @@ test('keepHint reports whether the hint was stored, and rejects invalid requests
   }
   store.engine.failure = brokenDisk();
   await expect(ask({})).rejects.toThrow(EngineError);
+});
+
+test('hints for other regions may use half of the bytes that wait for the disk, and are not fsynced', async () => {
+  const store = await openStore();
+  const { bytes } = written(await store.write('other', 'v'));
+  const { log, metrics, dropped } = new HintReports();
+  const layout = hintLayout({ remote: [b], ownersOf: () => ({ homes: [a, b] }) });
+  const keep = vi.spyOn(store.hints, 'keep');
+  const keeper = new HintKeeper(
+    { hints: store.hints, log, metrics, layout, peers: { storedMarkOf: () => 5 } },
+    { bytesWaitingMax: 4 * bytes.length },
+  );
+  for (const [at, target] of [b, b, b, a, a, a].entries())
+    keeper.missed(target, { recordKey: keyOf(`k${at}`), bucket }, bytes, true);
+  expect(dropped).toEqual(['b too-many-waiting', 'a too-many-waiting']);
+  expect(keep.mock.calls.map(([, , , { sync }]) => sync)).toEqual([false, false, true, true]);
 });

@@ -2,13 +2,16 @@
  * Stores two kinds of hints (Dynamo, section 4.6): background hints for replicas that missed a write, and hints that this node
  * accepts as a fallback node. No client waits for background hints, so they have no backpressure, and the number of bytes waiting
  * for the disk is capped. Excess hints are dropped and counted, and anti-entropy repairs the missed writes.
+ *
+ * A region without copies of a bucket stores no hints for it. Hints for other regions are never fsynced, and may use only part of
+ * each limit.
  */
 
 import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { isLeaving } from '../../core/repair/hint.ts';
+import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../../core/repair/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
@@ -29,7 +32,9 @@ export type DroppedHint =
   /** The target has collected tombstones that may be newer than the hint. */
   | 'outdated'
   /** The bucket no longer exists. */
-  | 'no-bucket';
+  | 'no-bucket'
+  /** The bucket has no copies in this node's region. */
+  | 'no-copies';
 
 export interface HintedKey {
   readonly recordKey: Uint8Array;
@@ -45,7 +50,10 @@ export interface HintTargets {
 export interface HintKeeperDependencies {
   readonly log: Logger;
   readonly metrics: Pick<Metrics, 'hintsDropped'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'isMember' | 'bucketOf'>;
+  readonly layout: Pick<
+    ClusterLayout,
+    'self' | 'map' | 'isMember' | 'bucketOf' | 'ownersOfKey' | 'region' | 'regionOf'
+  >;
   readonly hints: HintStore;
   readonly peers: Pick<HintTargets, 'storedMarkOf'>;
 }
@@ -59,6 +67,9 @@ export class HintKeeper {
   readonly #deps: HintKeeperDependencies;
   readonly #options: HintKeeperOptions;
   #bytesWaiting = 0;
+  /** The part of `#bytesWaiting` that is for other regions. */
+  #remoteBytesWaiting = 0;
+  readonly #isRemote = (target: NodeId): boolean => isRemoteTarget(this.#deps.layout, target);
 
   constructor(dependencies: HintKeeperDependencies, options: HintKeeperOptions) {
     this.#deps = dependencies;
@@ -70,12 +81,23 @@ export class HintKeeper {
    * power loss.
    */
   missed(target: NodeId, { recordKey, bucket }: HintedKey, record: Uint8Array, sync: boolean): void {
-    const { hints, peers, log } = this.#deps;
-    if (this.#bytesWaiting > 0 && this.#bytesWaiting + record.length > this.#options.bytesWaitingMax) {
+    const { hints, peers, log, layout } = this.#deps;
+    if (!isResident(layout, recordKey)) {
+      this.#dropped(target, 'no-copies');
+      return;
+    }
+    const { bytesWaitingMax } = this.#options;
+    const isRemote = this.#isRemote(target);
+    const remoteBytes = isRemote ? record.length : 0;
+    if (
+      exceeds(this.#bytesWaiting, record.length, bytesWaitingMax) ||
+      (isRemote && exceeds(this.#remoteBytesWaiting, remoteBytes, bytesWaitingMax * remoteShare))
+    ) {
       this.#dropped(target, 'too-many-waiting');
       return;
     }
     this.#bytesWaiting += record.length;
+    this.#remoteBytesWaiting += remoteBytes;
     const receiverMark = peers.storedMarkOf(target);
     const policy = bucket.conflictPolicy;
     hints
@@ -85,7 +107,8 @@ export class HintKeeper {
         counted: false,
         madeHere: false,
         unsent: false,
-        sync,
+        sync: sync && !isRemote,
+        isRemote: isRemote ? this.#isRemote : undefined,
       })
       .then(
         ({ kind }) => {
@@ -95,6 +118,7 @@ export class HintKeeper {
       )
       .finally(() => {
         this.#bytesWaiting -= record.length;
+        this.#remoteBytesWaiting -= remoteBytes;
       });
   }
 
@@ -108,7 +132,8 @@ export class HintKeeper {
     if (bucket === undefined) throw new MalformedError('the record key names an unknown bucket');
     // Validate the record now. Otherwise a malformed hint would stay here until its target rejected it.
     decodeRecord(record, crc32);
-    if (isLeaving(layout.map, layout.self.id)) return { $case: 'hintKept', value: { stored: false } };
+    if (isLeaving(layout.map, layout.self.id) || this.#isRemote(target) || !isResident(layout, key))
+      return { $case: 'hintKept', value: { stored: false } };
     const { kind } = await hints.keep(target, key, record, {
       policy: bucket.conflictPolicy,
       receiverMark: targetMark,
@@ -123,4 +148,9 @@ export class HintKeeper {
   #dropped(target: NodeId, why: DroppedHint): void {
     this.#deps.metrics.hintsDropped(target, why).add();
   }
+}
+
+/** A hint that is larger than the limit is accepted if nothing else is waiting. */
+function exceeds(waitingBytes: number, bytes: number, bytesMax: number): boolean {
+  return waitingBytes > 0 && waitingBytes + bytes > bytesMax;
 }

@@ -15,7 +15,7 @@ import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
-import { hintReceivers, lostTargets } from '../../core/repair/hint.ts';
+import { hintReceivers, isRemoteTarget, lostTargets } from '../../core/repair/hint.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -52,7 +52,7 @@ export interface HintReplayDependencies {
   readonly metrics: Pick<Metrics, 'hintsReplayed' | 'hintsDropped'>;
   readonly layout: Pick<
     ClusterLayout,
-    'self' | 'map' | 'version' | 'isMember' | 'ownersOfKey' | 'bucketOf' | 'onChange'
+    'self' | 'map' | 'version' | 'isMember' | 'ownersOfKey' | 'bucketOf' | 'onChange' | 'region' | 'regionOf'
   >;
   readonly hints: HintStore;
   readonly peers: HintTargets;
@@ -75,6 +75,8 @@ export interface HintReplayOptions {
   readonly bytesPerSecond: number;
   /** The maximum number of in-flight hints per target. */
   readonly inFlightMax: number;
+  /** For a target in another region, `inFlightMax` grows up to this number while hints are confirmed promptly. */
+  readonly remoteInFlightMax?: number;
   /** The maximum total size of in-flight hints per target. A hint that exceeds this size is sent on its own. */
   readonly bytesInFlightMax: number;
   /** The age at which hints are dropped. */
@@ -85,6 +87,8 @@ export interface HintReplayOptions {
 
 /** The timeout for sending one hint, long enough for a slow disk. A hint that times out is resent in the next run. */
 const timeoutMs = 5_000;
+/** A hint that takes longer than this has waited in a queue, where it delays the relays and repairs that share its link. */
+const promptMs = 1_000;
 /** The number of entries read from the age index at once. */
 const pageSize = 128;
 /** The number of sweeps for expired hints in each period of `ageMsMax`. */
@@ -96,6 +100,7 @@ const reportMs = 60_000;
 
 /** The state of one replay to one target. */
 interface Run {
+  inFlightMax: number;
   inFlight: number;
   bytesInFlight: number;
   count: number;
@@ -168,6 +173,7 @@ export class HintReplay implements BackgroundService {
   /** Replays the target's hints. If the target is down, replays only the hints whose keys have moved to other nodes. */
   async #replay(target: NodeId, isUp: boolean): Promise<void> {
     const run: Run = {
+      inFlightMax: this.#options.inFlightMax,
       inFlight: 0,
       bytesInFlight: 0,
       count: 0,
@@ -230,12 +236,13 @@ export class HintReplay implements BackgroundService {
   /** Waits until the rate limits and the in-flight limits allow the hint to be sent. */
   async #admitted(target: NodeId, hint: Hint, run: Run): Promise<void> {
     const { env, throttle } = this.#deps;
-    const { bytesPerSecond, inFlightMax, bytesInFlightMax } = this.#options;
+    const { bytesPerSecond, bytesInFlightMax } = this.#options;
     const bytes = bytesOf(hint);
     await this.#landed(
       run,
       () =>
-        run.inFlight === 0 || (run.inFlight < inFlightMax && run.bytesInFlight + bytes <= bytesInFlightMax),
+        run.inFlight === 0 ||
+        (run.inFlight < run.inFlightMax && run.bytesInFlight + bytes <= bytesInFlightMax),
     );
     const nowMs = env.clock.monotonicMs();
     const rate = this.#rates.get(target) ?? new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
@@ -260,6 +267,7 @@ export class HintReplay implements BackgroundService {
   /** `replicas` receive the hint instead of the target if the target is no longer a replica of the key. */
   #send(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined, run: Run): void {
     const bytes = bytesOf(hint);
+    const startedMs = this.#deps.env.clock.monotonicMs();
     run.inFlight++;
     run.bytesInFlight += bytes;
     this.#deliver(target, hint, replicas)
@@ -269,10 +277,18 @@ export class HintReplay implements BackgroundService {
         logFailure(this.#deps.log, 'hint replay')(error);
       })
       .finally(() => {
+        if (isRemoteTarget(this.#deps.layout, target)) this.#adapt(run, startedMs);
         run.inFlight--;
         run.bytesInFlight -= bytes;
         run.onHintCompleted();
       });
+  }
+
+  /** Doubles the number of hints in flight with each round trip, as in TCP's slow start, and reduces it if the link is full. */
+  #adapt(run: Run, startedMs: number): void {
+    const { inFlightMax, remoteInFlightMax = inFlightMax } = this.#options;
+    const change = this.#deps.env.clock.monotonicMs() - startedMs < promptMs ? 1 : -1;
+    run.inFlightMax = Math.max(1, Math.min(remoteInFlightMax, run.inFlightMax + change));
   }
 
   async #deliver(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined): Promise<HintDelivery> {

@@ -12,7 +12,7 @@ async function start(isLeaving = false) {
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
   const replaying = startReplay(store.hints, targets, { env });
-  const { log, warnings: givenUp } = new HintReports();
+  const { log, metrics, warnings: givenUp } = new HintReports();
   const layout = hintLayout({
     isLeaving: () => isLeaving,
     ownersOf: (recordKey) => ({ learners: Buffer.from(recordKey).toString().includes('due') ? [b] : [] }),
@@ -22,6 +22,7 @@ async function start(isLeaving = false) {
     replay: replaying.replay,
     env: systemEnv(),
     log,
+    metrics,
     layout,
   });
   return {

@@ -2,23 +2,28 @@
  * Decides which hints must be delivered before a membership change can finish. These are the hints that counted toward an
  * acknowledged write, because such a hint may be the write's only copy. After the change, the new replicas might reject a hint that
  * was meant for a former replica, and a departing node's hints would be lost. `HintReplay` does the actual delivery.
+ *
+ * If this node's region loses its copies of a bucket, none of that bucket's hints may remain. The cleanup phase waits for those that
+ * counted, and drops the others.
  */
 
 import type { NodeId } from '../../core/identity.ts';
-import { blocksChange, isLeaving } from '../../core/repair/hint.ts';
+import { blocksChange, isLeaving, isResident } from '../../core/repair/hint.ts';
 import type { Env } from '../../env/env.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
+import type { Metrics } from '../../observe/metrics.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';
-import type { HintStore } from '../../storage/stores/hint-store.ts';
+import type { Hint, HintStore } from '../../storage/stores/hint-store.ts';
 import type { HintReplay } from './hint-replay.ts';
 
 export interface HintTransferDependencies {
-  readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'onCounted'>;
+  readonly hints: Pick<HintStore, 'targets' | 'oldest' | 'at' | 'remove' | 'onCounted'>;
   readonly replay: Pick<HintReplay, 'rejectedMs'>;
   readonly env: Pick<Env, 'clock'>;
   readonly log: Logger;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'onChange' | 'region' | 'regionOf'>;
+  readonly metrics: Pick<Metrics, 'hintsDropped'>;
 }
 
 /**
@@ -79,6 +84,7 @@ export class HintTransfer {
         if (place.keptAtMicros > untilMicros) return false;
         const hint = await hints.at(target, place);
         if (hint?.counted === true && this.#isDue(place.recordKey)) return true;
+        if (hint !== undefined && this.#isExpelled(hint) && !(await this.#expel(target, hint))) return true;
         this.#passed.set(target, place);
       }
       if (places.length < pageSize && !this.#counted.has(target)) break;
@@ -90,6 +96,20 @@ export class HintTransfer {
     const { layout } = this.#deps;
     const owners = layout.ownersOfKey(recordKey);
     return owners !== undefined && blocksChange(layout.map, layout.self.id, owners);
+  }
+
+  /** Whether the hint's bucket has no copies in this region. No such hint is stored once the cleanup phase has begun. */
+  #isExpelled({ recordKey }: Hint): boolean {
+    const { layout } = this.#deps;
+    return layout.ownersOfKey(recordKey) !== undefined && !isResident(layout, recordKey);
+  }
+
+  /** Drops the hint, unless it counted toward an acknowledged write. Returns false if the hint may still exist. */
+  async #expel(target: NodeId, { recordKey, record, counted }: Hint): Promise<boolean> {
+    const { hints, metrics } = this.#deps;
+    if (counted || !(await hints.remove(target, recordKey, record))) return false;
+    metrics.hintsDropped(target, 'no-copies').add();
+    return true;
   }
 
   /** Rewinds the scan, because hints that it skipped may have been counted toward an acknowledged write since then. */

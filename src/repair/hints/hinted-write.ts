@@ -16,7 +16,7 @@ import { decodeRecord, encodedLength, encodeRecord } from '../../core/causality/
 import type { HintedWrite } from '../../core/coordinator/write-outcome.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
-import { type HintOutcome, isLeaving } from '../../core/repair/hint.ts';
+import { type HintOutcome, isLeaving, isResident } from '../../core/repair/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
@@ -29,7 +29,7 @@ export interface HintedWriterDependencies {
   readonly identity: OwnReplica & { readonly epochsLeft: number; ensureEpochs(): Promise<void> };
   readonly clock: HybridClock;
   readonly env: Pick<Env, 'clock'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'map'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'ownersOfKey' | 'region' | 'regionOf'>;
   readonly peers: Pick<HintTargets, 'storedMarkOf'>;
 }
 
@@ -82,7 +82,9 @@ export class HintedWriter {
     try {
       while (identity.epochsLeft === 0) await identity.ensureEpochs();
       const { record: local, complete, unsent } = this.#known(key, targets);
-      if (isLeaving(layout.map, layout.self.id) || !mayBegin()) return { kind: 'abandoned' };
+      // The cluster map may have changed while the write was queued.
+      if (isLeaving(layout.map, layout.self.id) || !isResident(layout, key.recordKey) || !mayBegin())
+        return { kind: 'abandoned' };
       const decision = decide(local, intent, {
         bucket: key.bucket,
         own: {

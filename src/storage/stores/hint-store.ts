@@ -9,7 +9,7 @@ import { mergeRecords } from '../../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../../core/causality/record-codec.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { ConflictPolicy } from '../../core/layout/bucket.ts';
-import type { HintOutcome } from '../../core/repair/hint.ts';
+import { type HintOutcome, remoteShare } from '../../core/repair/hint.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import type { StorageEngine } from '../engine.ts';
@@ -58,6 +58,8 @@ export interface HintKeeping {
   readonly unsent: boolean;
   /** True to fsync the hint. Otherwise it survives a process crash but not a power failure. */
   readonly sync: boolean;
+  /** Set if the target is in another region. The hints for all targets that match share one limit (`remoteShare`). */
+  readonly isRemote?: ((target: NodeId) => boolean) | undefined;
 }
 
 export interface Hint extends StoredHint {
@@ -155,6 +157,11 @@ export class HintStore {
     const bytesMax = how.counted ? this.#bytesMax : Math.floor(this.#bytesMax * uncountedShare);
     if (after > before && this.#bytes - before + after > bytesMax) {
       return { kind: 'full' };
+    }
+    if (after > before && how.isRemote !== undefined) {
+      let remoteBytes = after - before;
+      for (const [each, { bytes }] of this.#totals) if (how.isRemote(each)) remoteBytes += bytes;
+      if (remoteBytes > this.#bytesMax * remoteShare) return { kind: 'full' };
     }
     // Write the index entry first. An orphaned entry gets cleaned up, but a hint without an entry would never be sent.
     const order = orderKeyOf(target, { keptAtMicros: hint.keptAtMicros, recordKey });

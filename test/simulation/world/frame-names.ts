@@ -142,6 +142,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return call.value.digestOnly ? 'read digest' : 'read';
     case 'merge':
       return `merge${call.value.sync ? ' synced' : ''}${originNames[call.value.origin] ?? ''}`;
+    case 'relay':
+      return `relay${call.value.sync ? ' synced' : ''} to ${call.value.wanted} replicas`;
     case 'forwarded':
       return `forward ${Operation.decode(call.value.operation).op?.$case ?? 'nothing'}`;
     case 'find':
@@ -204,6 +206,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return reply.value.record.length === 0 ? 'digest of' : 'record of';
     case 'merged':
       return `merged${reply.value.changed ? '' : ' (nothing new)'}${reply.value.synced ? ' synced' : ''}`;
+    case 'relayed':
+      return `relayed to ${reply.value.replicas.map(({ node }) => node).join()}`;
     case 'operationResult':
       return 'result of';
     case 'error':

@@ -11,6 +11,8 @@ import type { Metrics } from '../../../src/observe/metrics.ts';
 /** The values that the layout reports. A test may change them at any time. */
 export interface HintLayoutState {
   readonly members?: readonly string[];
+  /** If set, the cluster has regions, and these nodes are in another one. */
+  readonly remote?: readonly string[];
   readonly bucket?: Bucket;
   readonly isLeaving?: () => boolean;
   readonly lost?: readonly NodeId[];
@@ -24,6 +26,8 @@ export function hintLayout(state: HintLayoutState = {}): ClusterLayout & { adopt
   const listeners: (() => void)[] = [];
   return {
     self: { id: nodeId('self') },
+    region: state.remote && 'here',
+    regionOf: (node: string) => state.remote && (state.remote.includes(node) ? 'there' : 'here'),
     get map() {
       const change = { step: state.isLeaving?.() ? 'tidy' : 'copy', without: state.lost };
       return { present: { members: [] }, change, settled: state.settled };

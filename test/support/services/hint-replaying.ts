@@ -69,6 +69,7 @@ export function startReplay(
     readonly take?: () => Promise<void>;
     readonly settled?: HintLayoutState['settled'];
     readonly lost?: readonly NodeId[];
+    readonly remote?: readonly NodeId[];
   } = {},
 ): Replaying {
   const { env = new FakeEnv(), wallMicros, markOf = () => 42, take, ...bounds } = options;

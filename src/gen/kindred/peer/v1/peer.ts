@@ -292,6 +292,9 @@ export interface ReplicaCall {
     /** Returns the health of the node. */
     { $case: "readHealth"; value: ReadHealth }
     | //
+    /** Merges a record, and passes it on to the other replicas in the receiver's region. */
+    { $case: "relay"; value: RelayRecord }
+    | //
     /** Runs or polls one step of a failover barrier. */
     { $case: "barrierStep"; value: BarrierStep }
     | undefined;
@@ -336,6 +339,39 @@ export interface MergeRecord {
    * deletions.
    */
   receiverMark: number;
+}
+
+/**
+ * Sends a client's write to another region. The receiver is a replica or learner of the key. It merges the record, sends
+ * the result to the key's other replicas and learners in its region under the caller's map version, and stores hints for
+ * the replicas that miss it.
+ */
+export interface RelayRecord {
+  /** The encoded (bucket, key). */
+  key: Uint8Array;
+  /** The record, up to 8 MiB. */
+  record: Uint8Array;
+  /** Makes the replicas sync the record to disk before they acknowledge it. */
+  sync: boolean;
+  /**
+   * The number of acknowledgments to wait for, including the receiver's own. The receiver replies with fewer if the
+   * other replicas fail. If it's 0, no client is waiting, and the receiver replies once it has stored the record.
+   */
+  wanted: number;
+}
+
+/** The result of RelayRecord. */
+export interface RecordRelayed {
+  /** The nodes that had stored the record when the reply was sent. */
+  replicas: RelayedCopy[];
+}
+
+/** One node's acknowledgment of a relayed record. */
+export interface RelayedCopy {
+  /** The node ID. */
+  node: string;
+  /** Whether the node synced the record to disk. */
+  synced: boolean;
 }
 
 /** An operation whose coordinator must be a replica of the key. It is never forwarded a second time. */
@@ -625,6 +661,9 @@ export interface ReplicaReply {
     | //
     /** The reply to ReadHealth, as an encoded kindred.v1.MemberHealth. */
     { $case: "memberHealth"; value: Uint8Array }
+    | //
+    /** The reply to RelayRecord. */
+    { $case: "relayed"; value: RecordRelayed }
     | //
     /** The reply to BarrierStep. */
     { $case: "barrierProgress"; value: BarrierProgress }
@@ -2701,6 +2740,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHealth":
         ReadHealth.encode(message.call.value, writer.uint32(154).fork()).join();
         break;
+      case "relay":
+        RelayRecord.encode(message.call.value, writer.uint32(202).fork()).join();
+        break;
       case "barrierStep":
         BarrierStep.encode(message.call.value, writer.uint32(210).fork()).join();
         break;
@@ -2876,6 +2918,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "readHealth", value: ReadHealth.decode(reader, reader.uint32()) };
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.call = { $case: "relay", value: RelayRecord.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 26: {
             if (tag !== 210) {
               break;
@@ -2972,6 +3022,8 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.readHealth) }
         : isSet(object.read_health)
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.read_health) }
+        : isSet(object.relay)
+        ? { $case: "relay", value: RelayRecord.fromJSON(object.relay) }
         : isSet(object.barrierStep)
         ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrierStep) }
         : isSet(object.barrier_step)
@@ -3023,6 +3075,8 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.followChanges = FollowChanges.toJSON(message.call.value);
     } else if (message.call?.$case === "readHealth") {
       obj.readHealth = ReadHealth.toJSON(message.call.value);
+    } else if (message.call?.$case === "relay") {
+      obj.relay = RelayRecord.toJSON(message.call.value);
     } else if (message.call?.$case === "barrierStep") {
       obj.barrierStep = BarrierStep.toJSON(message.call.value);
     }
@@ -3139,6 +3193,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHealth": {
         if (object.call?.value !== undefined && object.call?.value !== null) {
           message.call = { $case: "readHealth", value: ReadHealth.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "relay": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "relay", value: RelayRecord.fromPartial(object.call.value) };
         }
         break;
       }
@@ -3479,6 +3539,279 @@ export const MergeRecord: MessageFns<MergeRecord> = {
     message.origin = object.origin ?? 0;
     message.sync = object.sync ?? false;
     message.receiverMark = object.receiverMark ?? 0;
+    return message;
+  },
+};
+
+function createBaseRelayRecord(): RelayRecord {
+  return { key: noBytes, record: noBytes, sync: false, wanted: 0 };
+}
+
+export const RelayRecord: MessageFns<RelayRecord> = {
+  encode(message: RelayRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.record.length !== 0) {
+      writer.uint32(18).bytes(message.record);
+    }
+    if (message.sync !== false) {
+      writer.uint32(24).bool(message.sync);
+    }
+    if (message.wanted !== 0) {
+      writer.uint32(32).uint32(message.wanted);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RelayRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelayRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.record = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sync = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.wanted = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RelayRecord {
+    return {
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
+      sync: isSet(object.sync) ? globalThis.Boolean(object.sync) : false,
+      wanted: isSet(object.wanted) ? globalThis.Number(object.wanted) : 0,
+    };
+  },
+
+  toJSON(message: RelayRecord): unknown {
+    const obj: any = {};
+    if (message.key.length !== 0) {
+      obj.key = base64FromBytes(message.key);
+    }
+    if (message.record.length !== 0) {
+      obj.record = base64FromBytes(message.record);
+    }
+    if (message.sync !== false) {
+      obj.sync = message.sync;
+    }
+    if (message.wanted !== 0) {
+      obj.wanted = Math.round(message.wanted);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RelayRecord>): RelayRecord {
+    return RelayRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RelayRecord>): RelayRecord {
+    const message = createBaseRelayRecord();
+    message.key = object.key ?? noBytes;
+    message.record = object.record ?? noBytes;
+    message.sync = object.sync ?? false;
+    message.wanted = object.wanted ?? 0;
+    return message;
+  },
+};
+
+function createBaseRecordRelayed(): RecordRelayed {
+  return { replicas: [] };
+}
+
+export const RecordRelayed: MessageFns<RecordRelayed> = {
+  encode(message: RecordRelayed, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.replicas) {
+      RelayedCopy.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordRelayed {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordRelayed();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.replicas.push(RelayedCopy.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RecordRelayed {
+    return {
+      replicas: globalThis.Array.isArray(object?.replicas)
+        ? object.replicas.map((e: any) => RelayedCopy.fromJSON(e))
+        : [],
+    };
+  },
+
+  toJSON(message: RecordRelayed): unknown {
+    const obj: any = {};
+    if (message.replicas?.length) {
+      obj.replicas = message.replicas.map((e) => RelayedCopy.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RecordRelayed>): RecordRelayed {
+    return RecordRelayed.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordRelayed>): RecordRelayed {
+    const message = createBaseRecordRelayed();
+    message.replicas = object.replicas?.map((e) => RelayedCopy.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRelayedCopy(): RelayedCopy {
+  return { node: "", synced: false };
+}
+
+export const RelayedCopy: MessageFns<RelayedCopy> = {
+  encode(message: RelayedCopy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.synced !== false) {
+      writer.uint32(16).bool(message.synced);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RelayedCopy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelayedCopy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.synced = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RelayedCopy {
+    return {
+      node: isSet(object.node) ? globalThis.String(object.node) : "",
+      synced: isSet(object.synced) ? globalThis.Boolean(object.synced) : false,
+    };
+  },
+
+  toJSON(message: RelayedCopy): unknown {
+    const obj: any = {};
+    if (message.node !== "") {
+      obj.node = message.node;
+    }
+    if (message.synced !== false) {
+      obj.synced = message.synced;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RelayedCopy>): RelayedCopy {
+    return RelayedCopy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RelayedCopy>): RelayedCopy {
+    const message = createBaseRelayedCopy();
+    message.node = object.node ?? "";
+    message.synced = object.synced ?? false;
     return message;
   },
 };
@@ -4975,6 +5308,9 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "memberHealth":
         writer.uint32(154).bytes(message.reply.value);
         break;
+      case "relayed":
+        RecordRelayed.encode(message.reply.value, writer.uint32(202).fork()).join();
+        break;
       case "barrierProgress":
         BarrierProgress.encode(message.reply.value, writer.uint32(210).fork()).join();
         break;
@@ -5147,6 +5483,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "memberHealth", value: reader.bytes() };
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.reply = { $case: "relayed", value: RecordRelayed.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 26: {
             if (tag !== 210) {
               break;
@@ -5234,6 +5578,8 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "memberHealth", value: bytesFromBase64(object.memberHealth) }
         : isSet(object.member_health)
         ? { $case: "memberHealth", value: bytesFromBase64(object.member_health) }
+        : isSet(object.relayed)
+        ? { $case: "relayed", value: RecordRelayed.fromJSON(object.relayed) }
         : isSet(object.barrierProgress)
         ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrierProgress) }
         : isSet(object.barrier_progress)
@@ -5283,6 +5629,8 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.followedChanges = FollowedChanges.toJSON(message.reply.value);
     } else if (message.reply?.$case === "memberHealth") {
       obj.memberHealth = base64FromBytes(message.reply.value);
+    } else if (message.reply?.$case === "relayed") {
+      obj.relayed = RecordRelayed.toJSON(message.reply.value);
     } else if (message.reply?.$case === "barrierProgress") {
       obj.barrierProgress = BarrierProgress.toJSON(message.reply.value);
     }
@@ -5401,6 +5749,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "memberHealth": {
         if (object.reply?.value !== undefined && object.reply?.value !== null) {
           message.reply = { $case: "memberHealth", value: object.reply.value };
+        }
+        break;
+      }
+      case "relayed": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "relayed", value: RecordRelayed.fromPartial(object.reply.value) };
         }
         break;
       }

@@ -1,0 +1,196 @@
+/**
+ * The receiving side of a write from another region. The relay merges the record, passes it on to the key's other replicas in its
+ * region, and keeps hints for those that miss it. Hints and repairs from other regions are passed on in the same way, so that a
+ * region catches up with about one copy of each record.
+ *
+ * The relay always passes on its merged record, never the bytes that it received. Another replica may have collected a tombstone
+ * that this replica still holds, and an old version without that tombstone would resurrect the key there.
+ */
+
+import { MalformedError } from '../core/binary.ts';
+import { copyBytes } from '../core/byte-slab.ts';
+import type { Queued } from '../core/coordinator/write-outcome.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import type { Clock } from '../env/env.ts';
+import { Origin, type RelayedCopy, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import type { ClusterLayout } from '../layout/cluster-layout.ts';
+import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
+import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
+import type { CallContext, PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
+import { type PeerLinks, peerReplicaOn } from './peer-replica.ts';
+import { hintable, type MergeResponse } from './replica-client.ts';
+import type { LeftHints } from './replicated-write.ts';
+
+type RelayCalls = Required<Pick<PeerCallHandlers, 'merge' | 'relay'>>;
+type QueuedMerge = Queued<{ readonly kind: 'merged' | 'damaged' }>;
+
+export interface RegionRelayDependencies {
+  readonly clock: Pick<Clock, 'monotonicMs'>;
+  readonly layout: Pick<
+    ClusterLayout,
+    'self' | 'serving' | 'region' | 'regionOf' | 'ownersOfKey' | 'bucketOf'
+  >;
+  /** The local replica. Its methods throw EngineError or MalformedError. */
+  readonly records: {
+    queueMerge(
+      recordKey: Uint8Array,
+      record: Uint8Array,
+      options: { readonly sync: boolean; readonly restoreCorrupt: boolean; readonly placedBy: number },
+    ): QueuedMerge | Promise<QueuedMerge>;
+    /** Returns the key's record, including pending changes, or `undefined` if it is absent or corrupt. */
+    newest(recordKey: Uint8Array): Uint8Array | undefined;
+  };
+  readonly peers: PeerLinks;
+  readonly hints: Pick<LeftHints, 'missed'>;
+  readonly repairLater: (bucket: Bucket, recordKey: Uint8Array) => void;
+}
+
+/** A key, and its other replicas and learners in this region under the map version `placedBy`. */
+interface Neighbors {
+  readonly recordKey: Uint8Array;
+  readonly bucket: Bucket;
+  readonly replicas: readonly NodeId[];
+  readonly learners: readonly NodeId[];
+  readonly placedBy: number;
+}
+
+interface Delivery {
+  readonly sync: boolean;
+  readonly timeoutMs: number;
+  /** Receives each replica's response. It is set only if a client is waiting. */
+  readonly responded?: (replica: NodeId, response: MergeResponse) => void;
+  readonly span?: Span | undefined;
+}
+
+/** The minimum timeout for passing a record on. It applies even if the coordinator's deadline is sooner. */
+const deliveryMsMin = 1_000;
+/** Repairs are always fsynced, because a quorum read assumes that the replicas that agree won't lose the record. */
+const repairDelivery: Delivery = { sync: true, timeoutMs: 4_000 };
+const ignored = (): void => {};
+
+export class RegionRelay {
+  readonly #deps: RegionRelayDependencies;
+
+  constructor(dependencies: RegionRelayDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Adds the relay's handler to the replica's handlers, and makes `merge` pass on hints and repairs from other regions. */
+  calls<Calls extends Pick<PeerCallHandlers, 'merge'>>(calls: Calls): Omit<Calls, 'merge'> & RelayCalls {
+    const { merge } = calls;
+    const own: RelayCalls = {
+      relay: (call, context) => this.#relay(call, context),
+      merge: (call, context) => {
+        const response = merge(call, context);
+        if (call.origin === Origin.ORIGIN_WRITE || !this.#isRemote(context.node)) return response;
+        const merged = (result: PeerResponse): PeerResponse => {
+          const reply = 'after' in result ? result.reply : result;
+          if (reply.$case === 'merged' && reply.value.changed) this.passOn(call.key);
+          return result;
+        };
+        return response instanceof Promise ? response.then(merged) : merged(response);
+      },
+    };
+    return { ...calls, ...own };
+  }
+
+  /**
+   * Sends this node's record to the key's other replicas in this region, in the background. Call it after a record from another
+   * region has changed the local one. Does nothing for a linearizable key. Throws EngineError.
+   */
+  readonly passOn = (recordKey: Uint8Array): void => {
+    const neighbors = this.#neighborsOf(recordKey, this.#deps.layout.serving);
+    if (neighbors !== undefined) this.#deliver(neighbors, repairDelivery);
+  };
+
+  #isRemote(node: string): boolean {
+    const { layout } = this.#deps;
+    return layout.regionOf(node) !== layout.region;
+  }
+
+  /** Returns `undefined` unless this node is a replica or learner of an ordinary key, and is serving `placedBy`. */
+  #neighborsOf(recordKey: Uint8Array, placedBy: number): Neighbors | undefined {
+    const { layout } = this.#deps;
+    const { id } = layout.self;
+    const [bucket, owners] = [layout.bucketOf(recordKey), layout.ownersOfKey(recordKey)];
+    if (placedBy === 0 || owners === undefined) return undefined;
+    if (bucket === undefined || bucket.conflictPolicy === 'linearizable') return undefined;
+    if (!owners.homes.includes(id) && !owners.learners.includes(id)) return undefined;
+    const isNeighbor = (node: NodeId): boolean => node !== id && !this.#isRemote(node);
+    const [replicas, learners] = [owners.homes.filter(isNeighbor), owners.learners.filter(isNeighbor)];
+    return { recordKey: copyBytes(recordKey), bucket, replicas, learners, placedBy };
+  }
+
+  #relay(call: CallOf<'relay'>, context: CallContext): PeerResponse | Promise<PeerResponse> {
+    // Keep the coordinator's map version. Under a newer one, a former replica could store the record after dropping the partition.
+    const { placedBy } = context;
+    const neighbors = this.#neighborsOf(call.key, placedBy);
+    if (neighbors === undefined) throw new MalformedError('this node cannot relay writes to the key');
+    const options = { sync: call.sync, restoreCorrupt: false, placedBy };
+    const queued = this.#deps.records.queueMerge(neighbors.recordKey, call.record, options);
+    return queued instanceof Promise
+      ? queued.then((later) => this.#merged(call, context, neighbors, later))
+      : this.#merged(call, context, neighbors, queued);
+  }
+
+  #merged(
+    { sync, wanted }: CallOf<'relay'>,
+    { deadlineMs, span }: CallContext,
+    neighbors: Neighbors,
+    { outcome, stored }: QueuedMerge,
+  ): PeerResponse | Promise<PeerResponse> {
+    if (outcome.kind === 'damaged')
+      return replicaError(ReplicaError_Kind.KIND_RECORD_DAMAGED, 'the stored record failed its checksum');
+    const { layout, clock } = this.#deps;
+    const timeoutMs = Math.max(deliveryMsMin, deadlineMs - clock.monotonicMs());
+    const own = { node: layout.self.id, synced: sync };
+    if (wanted === 0) {
+      this.#deliver(neighbors, { sync, timeoutMs, span });
+      return stored === undefined ? relayed([own]) : { reply: relayed([own]), after: stored };
+    }
+    if (span !== undefined) traceDiskWrite(span, stored, sync);
+    return new Promise((resolve, reject) => {
+      const copies: RelayedCopy[] = [];
+      let silent = 1;
+      const counted = (copy: RelayedCopy | undefined): void => {
+        if (copy !== undefined) copies.push(copy);
+        if (--silent === 0 || copies.length >= wanted) resolve(relayed([...copies]));
+      };
+      const responded = (node: NodeId, response: MergeResponse): void =>
+        counted(response.kind === 'merged' ? { node, synced: response.synced } : undefined);
+      silent += this.#deliver(neighbors, { sync, timeoutMs, span, responded });
+      if (stored === undefined) counted(own);
+      else stored.then(() => counted(own), reject);
+    });
+  }
+
+  /** Sends the merged record to the neighbors, and returns the number of replicas that it called. */
+  #deliver(neighbors: Neighbors, { sync, timeoutMs, span, responded }: Delivery): number {
+    const { records, peers, hints, repairLater } = this.#deps;
+    const { recordKey, bucket, replicas, learners, placedBy } = neighbors;
+    const merged = records.newest(recordKey);
+    if (merged === undefined) return 0;
+    const send = (node: NodeId, synced: boolean, done: (response: MergeResponse) => void): void => {
+      const replica = peerReplicaOn(peers, node, responded !== undefined, span);
+      replica.merge(recordKey, merged, { origin: 'write', sync: synced }, timeoutMs, done, placedBy);
+    };
+    for (const node of replicas) {
+      send(node, sync, (response) => {
+        responded?.(node, response);
+        if (response.kind === 'merged') return;
+        const { reason } = response;
+        if (reason === 'record-damaged') repairLater(bucket, recordKey);
+        else if (hintable.has(reason) || reason === 'wrong-layout')
+          hints.missed(node, neighbors, merged, sync);
+      });
+    }
+    // If a learner misses the record, anti-entropy delivers it during the membership change.
+    for (const node of learners) send(node, false, ignored);
+    return replicas.length;
+  }
+}
+
+function relayed(replicas: RelayedCopy[]): ReplyBody {
+  return { $case: 'relayed', value: { replicas } };
+}

@@ -1,0 +1,210 @@
+/**
+ * The coordinator's side of a write to other regions: one call to a relay in each of them (`region-relay.ts`). The decisions are in
+ * core/coordinator/relay-core.ts.
+ *
+ * A relay that no client waits for uses the background channel. If it fails or finds the window full, it leaves one hint, so a slow
+ * or broken link never delays a request.
+ */
+
+import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
+import { LatencyWindow } from '../core/coordinator/latency-window.ts';
+import { planRoutes, type RegionRoute, RelayCore, relayHedgeMs } from '../core/coordinator/relay-core.ts';
+import { type RelayLimits, RelayWindow } from '../core/coordinator/relay-window.ts';
+import type { WriteCore } from '../core/coordinator/write-core.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { Env, Timer } from '../env/env.ts';
+import type { Span } from '../observe/tracing/span.ts';
+import type { WanMetrics } from '../observe/wan-metrics.ts';
+import { type PeerLinks, peerReplicaOn, type RelayResponse } from './peer-replica.ts';
+import { hintable, type MergeResponse, type PeerHealth, type Placed } from './replica-client.ts';
+
+export interface RelaySenderDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly peers: PeerLinks & Pick<PeerHealth, 'isUp' | 'latencyMs'>;
+  readonly metrics: Pick<WanMetrics, 'deliverySeconds'>;
+}
+
+/** A record on its way to the replicas of a key. */
+export interface OutgoingWrite {
+  readonly placed: Placed;
+  readonly groups: readonly ResponseGroup[];
+  readonly core: Pick<WriteCore, 'step' | 'stateOf'>;
+  readonly recordKey: Uint8Array;
+  readonly bytes: Uint8Array;
+  readonly sync: boolean;
+  readonly timeoutMs: number;
+  /** The client's deadline, in monotonic milliseconds. */
+  readonly deadlineMs: number;
+  readonly span: Span | undefined;
+  /** Receives a replica's response, as if the replica had been called directly. It may be called twice for one replica. */
+  responded(replica: NodeId, response: MergeResponse): void;
+  /** Stores a hint for a replica, which passes the record on to its region. */
+  missed(replica: NodeId): void;
+}
+
+/** The bytes are half of what a peer accepts on its background channel, which leaves room for hints and anti-entropy. */
+const backgroundLimits: RelayLimits = { callsMax: 4_096, bytesMax: 8 * 1024 * 1024, delayMsMax: 1_000 };
+/** Much longer than `delayMsMax`, because a relay that times out crosses the WAN again as a hint. Must be below `hintLateMs`. */
+const backgroundTimeoutMs = 4_000;
+
+export class RelaySender {
+  readonly #deps: RelaySenderDependencies;
+  readonly #windows = new Map<NodeId, RelayWindow>();
+  /** For each region, the response times of the relays that clients waited for. */
+  readonly #latencies = new Map<string, LatencyWindow>();
+
+  constructor(dependencies: RelaySenderDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Returns `undefined` if the key has no replicas or learners in other regions. Nothing is sent until `start` is called. */
+  prepare(write: OutgoingWrite): RelayedWrite | undefined {
+    const { placed, groups } = write;
+    if (placed.regionOf === undefined) return undefined;
+    const routes = planRoutes(placed, groups, placed.regionOf, (node) => this.#deps.peers.isUp(node));
+    return routes.length === 0 ? undefined : new RelayedWrite(this, this.#deps, write, routes);
+  }
+
+  /** Calls the route's relay. If the window is full, calls `done` synchronously. */
+  call(write: OutgoingWrite, route: RegionRoute, done: (response: RelayResponse) => void): void {
+    const { env, peers, metrics } = this.#deps;
+    const { recordKey, bytes, sync, placed, span } = write;
+    const { region, relay, wanted } = route;
+    const flight = { bytes: bytes.length, startedMs: env.clock.monotonicMs() };
+    const window = wanted === 0 ? this.#windowOf(relay) : undefined;
+    if (window?.begin(flight) === false) {
+      done({ kind: 'failed', reason: 'not-sent' });
+      return;
+    }
+    const responded = (response: RelayResponse): void => {
+      window?.end(flight);
+      if (response.kind === 'relayed') {
+        const nowMs = env.clock.monotonicMs();
+        metrics.deliverySeconds.with(region).observe((nowMs - flight.startedMs) / 1000);
+        if (wanted > 0) this.#latencyOf(region).add(nowMs - flight.startedMs, nowMs);
+      }
+      done(response);
+    };
+    const timeoutMs = wanted === 0 ? backgroundTimeoutMs : write.timeoutMs;
+    const call = { key: recordKey, record: bytes, sync, wanted };
+    peerReplicaOn(peers, relay, wanted > 0, span).relay(call, timeoutMs, responded, placed.layoutVersion);
+  }
+
+  /** Returns the time within which the route's relay usually responds. */
+  usualMs({ region, relay }: RegionRoute): number {
+    const { env, peers } = this.#deps;
+    return this.#latencyOf(region).percentile(0.95, env.clock.monotonicMs()) ?? peers.latencyMs(relay);
+  }
+
+  #windowOf(relay: NodeId): RelayWindow {
+    const window = this.#windows.get(relay) ?? new RelayWindow(backgroundLimits);
+    this.#windows.set(relay, window);
+    return window;
+  }
+
+  #latencyOf(region: string): LatencyWindow {
+    const latency = this.#latencies.get(region) ?? new LatencyWindow();
+    this.#latencies.set(region, latency);
+    return latency;
+  }
+}
+
+/** The part of one write that goes to other regions. */
+export class RelayedWrite {
+  readonly #sender: RelaySender;
+  readonly #deps: RelaySenderDependencies;
+  readonly #write: OutgoingWrite;
+  readonly #routes: readonly RegionRoute[];
+  readonly #relays: RelayCore;
+  #direct: RegionRoute[] | undefined;
+  #hedge: Timer | undefined;
+
+  /** Use `RelaySender.prepare`. */
+  constructor(
+    sender: RelaySender,
+    dependencies: RelaySenderDependencies,
+    write: OutgoingWrite,
+    routes: readonly RegionRoute[],
+  ) {
+    this.#sender = sender;
+    this.#deps = dependencies;
+    this.#write = write;
+    this.#routes = routes;
+    this.#relays = new RelayCore(routes, write.groups);
+  }
+
+  /** Returns true if the node is in another region, so that the caller must not send the record to it. */
+  covers(node: NodeId): boolean {
+    const { region, regionOf } = this.#write.placed;
+    return regionOf?.(node) !== region;
+  }
+
+  start(): void {
+    if (this.#relays.mayGoDirect) {
+      const { clock, timers } = this.#deps.env;
+      const usualMs = Math.max(...this.#routes.map((route) => this.#sender.usualMs(route)));
+      const remainingMs = Math.max(0, this.#write.deadlineMs - clock.monotonicMs());
+      this.#hedge = timers.after(relayHedgeMs(usualMs, remainingMs), () => {
+        this.#relays.slow();
+        this.advance();
+      });
+    }
+    for (const route of this.#routes)
+      this.#sender.call(this.#write, route, (response) => this.#responded(route, response));
+  }
+
+  /** Contacts the replicas that the level has come to depend on. Must be called whenever `core` has counted a response. */
+  advance(): void {
+    if (this.#hedge === undefined) return;
+    const { core, span } = this.#write;
+    if (core.step().kind !== 'wait') {
+      this.#hedge.cancel();
+      this.#hedge = undefined;
+      return;
+    }
+    for (const route of this.#relays.stranded((replica) => core.stateOf(replica))) {
+      span?.child('hedge').end();
+      this.#sendDirectly(route, true);
+    }
+  }
+
+  #responded(route: RegionRoute, response: RelayResponse): void {
+    const write = this.#write;
+    const [heir] = route.replicas;
+    // If learners miss the record, anti-entropy delivers it during the membership change.
+    if (heir === undefined) return;
+    if (response.kind === 'relayed') {
+      for (const { node, synced } of response.replicas)
+        write.responded(node, { kind: 'merged', changed: true, synced });
+    } else if (response.reason === 'wrong-layout') {
+      // The write is sent again under the newer map, so don't contact the other replicas under this one.
+      this.#relays.bypassed(route);
+      write.responded(heir, response);
+      return;
+    }
+    this.#relays.ended(route);
+    this.advance();
+    if (response.kind === 'relayed' || this.#direct?.includes(route) === true) return;
+    if (hintable.has(response.reason)) write.missed(heir);
+    // The relay would reject a hint too, for example because its record is corrupt.
+    else this.#sendDirectly(route, false);
+  }
+
+  #sendDirectly(route: RegionRoute, isAwaited: boolean): void {
+    const { core, recordKey, bytes, sync, timeoutMs, placed, span } = this.#write;
+    this.#relays.bypassed(route);
+    this.#direct = [...(this.#direct ?? []), route];
+    for (const node of route.replicas) {
+      if (core.stateOf(node) === 'held') continue;
+      // Use the data channel if the level may still come to depend on this replica.
+      peerReplicaOn(this.#deps.peers, node, isAwaited || this.#hedge !== undefined, span).merge(
+        recordKey,
+        bytes,
+        { origin: 'write', sync },
+        timeoutMs,
+        (response) => this.#write.responded(node, response),
+        placed.layoutVersion,
+      );
+    }
+  }
+}

@@ -1,0 +1,25 @@
+/** What `Peers` needs from the rest of the node. */
+
+import type { NodeId } from '../core/identity.ts';
+import type { FrameStream } from '../env/network.ts';
+import type { WanTrafficOf } from '../peer-link/wan-traffic.ts';
+import type { NodeGossipDependencies } from './gossip/node-gossip.ts';
+import type { JoiningDependencies } from './joining.ts';
+import type { HeartbeatsDependencies } from './liveness/heartbeats.ts';
+import type { PeerLocatorDependencies } from './peer-locator.ts';
+
+export interface PeersDependencies
+  extends JoiningDependencies,
+    PeerLocatorDependencies,
+    Omit<HeartbeatsDependencies, 'detector' | 'admit'> {
+  /** Returns the configuration digest that this node sends in its handshakes. */
+  readonly layoutDigest: () => string;
+  /** See `PeerServerDependencies`. */
+  readonly arrivedMs: () => number;
+  /** Called for a peer whose cluster map is newer than this node's. */
+  readonly onNewerMap: (node: NodeId) => void;
+  /** Called with the stream of a node that is waiting to be added to the cluster. */
+  readonly onJoining: (stream: FrameStream) => void;
+  readonly wanTrafficOf?: WanTrafficOf;
+  readonly facts: NonNullable<NodeGossipDependencies['facts']>;
+}

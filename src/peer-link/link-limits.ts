@@ -1,0 +1,29 @@
+/**
+ * The size limits of frames and queues between nodes. A frame must fit N + 1 records of the largest size. A cluster with regions
+ * gains copies while it runs, so its nodes raise the configured limits to fit the largest N in the cluster map.
+ */
+
+import type { Config } from '../config/config.ts';
+import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
+
+/** The number of bytes in each frame that are reserved for protocol overhead. */
+const envelopeBytes = 64 * 1024;
+
+export interface LinkLimits {
+  readonly frameBytesMax: number;
+  /** The maximum size of one call or reply. */
+  readonly messageBytesMax: number;
+  readonly queueBytesMax: number;
+}
+
+export function linkLimits(
+  { peers, limits }: Pick<Config, 'peers' | 'limits'>,
+  { present, change }: Pick<ClusterMap, 'present' | 'change'>,
+): LinkLimits {
+  const buckets = [...present.buckets, ...(change?.other.buckets ?? [])];
+  const largest = Math.max(0, ...buckets.map(({ copies, replication }) => (copies ? replication : 0)));
+  const neededBytes = largest === 0 ? 0 : (largest + 1) * limits.recordBytesMax + envelopeBytes;
+  const frameBytesMax = Math.max(peers.frameBytesMax, neededBytes);
+  const queueBytesMax = Math.max(peers.queueBytesMax, neededBytes);
+  return { frameBytesMax, messageBytesMax: frameBytesMax - envelopeBytes, queueBytesMax };
+}

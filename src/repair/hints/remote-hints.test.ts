@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
+import { a, openStore } from '../../../test/support/services/hinting-node.ts';
+
+test.each([
+  { remote: [], roundTripMs: 80, flights: [2, 2, 2, 2, 2] },
+  { remote: [a], roundTripMs: 80, flights: [2, 4, 8, 10, 10] },
+  { remote: [a], roundTripMs: 2_000, flights: [2, 1, 1, 1, 1] },
+])('replays $flights hints per round trip of $roundTripMs ms (remote: $remote)', async (row) => {
+  const store = await openStore();
+  for (let at = 0; at < 40; at++) await store.write(`k${at}`, 'v');
+  const targets = { a: new Target(), b: new Target() };
+  targets.b.up = false;
+  const waiting: (() => void)[] = [];
+  targets.a.before = () => new Promise((resolve) => waiting.push(resolve));
+  const env = new FakeEnv();
+  startReplay(store.hints, targets, { env, remote: row.remote, inFlightMax: 2, remoteInFlightMax: 10 });
+  env.advance(500);
+  const flights: number[] = [];
+  while (flights.length < row.flights.length) {
+    for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
+    flights.push(waiting.length);
+    env.advance(row.roundTripMs);
+    for (const resolve of waiting.splice(0)) resolve();
+  }
+  expect(flights).toEqual(row.flights);
+});
