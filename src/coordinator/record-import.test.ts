@@ -92,3 +92,13 @@ test('rejects an oversized record and an import into a full bucket', async () =>
   });
   expect(cluster.of('a').record).toBeUndefined();
 });
+
+test('an import into a bucket with a local write level works while the other region is down', async () => {
+  const cluster = new CoordinatedCluster('abcxyz');
+  cluster.layout.region = 'eu';
+  cluster.layout.regionOf = (node) => (node <= 'c' ? 'eu' : 'us');
+  for (const name of 'xyz') cluster.down.add(nodeId(name));
+  const local = { ...bucket, writeLevel: 'local-quorum' } as const;
+  expect(await importing(cluster, recordOf(7), { bucket: local })).toBe('merged');
+  expect(await importing(cluster, recordOf(8))).toMatchObject({ kind: 'not-enough-replicas', required: 4 });
+});

@@ -32,11 +32,6 @@ let cluster: RegionalNodes;
 beforeAll(async () => {
   const timeouts = { request_ms: 60_000, request_ms_max: 60_000 };
   cluster = await startRegionalNodes({ eu: 3, us: 3, ap: 1 }, { buckets, timeouts, http: { api: true } });
-  // The first update upgrades the storage format, which takes every member.
-  await on('eu1').keyValue.update({
-    key: keyOf('set'),
-    changes: [{ change: { $case: 'set', value: { add: [Buffer.from('n')] } } }],
-  });
 });
 
 afterAll(() => cluster?.stop());
@@ -120,6 +115,12 @@ describe('with all regions connected', () => {
   test('a watch reports a write from another region', async () => {
     await put('us1', 'w/before', 'v');
     watchToken = await watchUntil('eu1', 'w/before');
+  });
+
+  test('a range deletion covers the local writes of every region', async () => {
+    await Promise.all([put('eu1', 'd/1', 'v'), put('us1', 'd/2', 'v')]);
+    expect((await run('eu2', 'delete', '--prefix', 'd/')).out).toBe('2 keys deleted\n');
+    expect([await get('us3', 'd/1'), await get('us3', 'd/2')]).toEqual(['', '']);
   });
 
   test('a plain export works for ordinary and linearizable buckets', async () => {

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
 import { testBucket } from '../../../test/support/grpc/client-port.ts';
+import type { ConsistencyLevel } from '../../core/coordinator/consistency-level.ts';
 import { OperationError } from '../../core/coordinator/failure.ts';
-import { expiryOf, levelMessage, levelOf, strengthText } from './request-options.ts';
+import { expiryOf, fallbackOf, levelMessage, levelOf, strengthText } from './request-options.ts';
 
 test('every level has one number and one name', () => {
   for (let wire = 1; wire <= 9; wire++) {
@@ -22,4 +23,14 @@ test('converts a TTL to an absolute time and applies the bucket default', () => 
     kind: 'at',
     micros: nowMicros + 5000,
   });
+});
+
+test('with regions, fallback levels are ordered by the replicas that they really need', () => {
+  const bucket = { ...testBucket, replication: 6, copies: { eu: 3, us: 3 } };
+  const check = (level: ConsistencyLevel, ...weaker: ConsistencyLevel[]): unknown =>
+    fallbackOf(weaker.map(levelMessage), { kind: 'level', level }, bucket);
+  expect(check('each-quorum', 'quorum', 'local-quorum', 'local-one')).toHaveLength(3);
+  expect(check('local-quorum', 'quorum', 'each-quorum')).toHaveLength(2);
+  expect(check('three', 'local-quorum')).toHaveLength(1);
+  expect(() => check('local-one', 'local-quorum')).toThrow(OperationError);
 });

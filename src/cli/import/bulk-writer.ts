@@ -69,7 +69,8 @@ const noMetadata = {};
 const noBytes = new Uint8Array(0);
 const readAll = ReadOptions.create({
   strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL },
-  fallback: [ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM],
+  // The last level lets an import continue while another region is unreachable.
+  fallback: [ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM, ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM],
   omitData: true,
 });
 
