@@ -247,9 +247,16 @@ test('a region without copies forwards, and stores no hints even if every replic
   const bucket = layout.buckets.get('default') as Bucket;
   const deadlineMs = cluster.env.clock.monotonicMs() + 2_000;
   const limits = { deadlineMs, recordBytesMax: 1 << 20, mayGrow: true };
-  await cluster.finish(
-    coordinator.import({ bucket, recordKey: keyOf('i'), record: decodeRecord(record), ...limits }),
-  );
+  // The import's write times out, which would leave a hint in a region with copies.
+  const importing = coordinator.import({
+    bucket,
+    recordKey: keyOf('i'),
+    record: decodeRecord(record),
+    ...limits,
+  });
+  const releases = ['e1', 'e2'].map((id) => cluster.engines.get(id)?.hold());
+  await expect(cluster.finish(importing)).rejects.toMatchObject({ failure: { outcome: 'unknown' } });
+  for (const release of releases) release?.();
   const keep = { target: 'e3', key: keyOf('k'), record, targetMark: 0 };
   const kept = await cluster.finish(
     request(peers.link(nodeId('u2')), 'keepHint', keep, { timeoutMs: 1_000 }),
