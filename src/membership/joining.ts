@@ -4,6 +4,7 @@
  */
 
 import type { NodeId } from '../core/identity.ts';
+import { type PeerRegions, regionRoundTripMsMax } from '../core/membership/peer-regions.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 
@@ -18,6 +19,23 @@ export interface JoiningDependencies {
 
 /** How often a node logs that it is waiting for approval. */
 const approvalLogIntervalMs = 60_000;
+
+/** How long a starting node waits for its peers, in heartbeat intervals. Long enough for a handshake, but keeps startup fast. */
+const joinIntervals = 2;
+/** The round trips of a first handshake: TCP, TLS, HTTP/2 and the handshake itself. */
+const handshakeRoundTrips = 4;
+
+/**
+ * Returns how long a starting node waits for the peers that it monitors. Remote peers get more time, because they may be the only
+ * ones that can detect a rollback of its store. The wait is still bounded, so that a node can start while its region is cut off.
+ */
+export function joinWaitMs(
+  { watched, regions }: { readonly watched: ReadonlySet<string>; readonly regions: PeerRegions },
+  heartbeatMs: number,
+): number {
+  const hasRemotePeers = [...watched].some((node) => regions.isRemote(node));
+  return joinIntervals * heartbeatMs + (hasRemotePeers ? handshakeRoundTrips * regionRoundTripMsMax : 0);
+}
 
 export class Joining {
   readonly #deps: JoiningDependencies;

@@ -19,7 +19,7 @@ import { PeerServer } from '../peer-link/peer-server.ts';
 import type { PeerCallHandlers, PeerServerDependencies } from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
-import { Joining } from './joining.ts';
+import { Joining, joinWaitMs } from './joining.ts';
 import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';
 import { AccrualLiveness, type Liveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
@@ -30,8 +30,6 @@ import type { PeersDependencies } from './peers-dependencies.ts';
 const backgroundBytesMax = 16 * 1024 * 1024;
 /** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
 const suspectPenaltyMs = 60_000;
-/** How long a starting node waits for its peers, in heartbeat intervals. Long enough for a handshake, but keeps startup fast. */
-const joinIntervals = 2;
 /** How long a removed member stays connected. Its calls fail with a stale map error, which prompts it to fetch the new map. */
 const formerMemberGraceMs = 10_000;
 
@@ -42,7 +40,7 @@ interface Links {
 }
 
 export class Peers {
-  readonly liveness: Liveness;
+  readonly liveness: Liveness & Pick<AccrualLiveness, 'regions'>;
   readonly gossip: NodeGossip;
   readonly #deps: PeersDependencies;
   readonly #config: Config;
@@ -94,6 +92,7 @@ export class Peers {
       {
         env,
         board: this.gossip.verdicts,
+        regionOf: layout.regionOf,
         askToProbe: (node, probers) => this.#heartbeats.askToProbe(node, probers),
       },
       {
@@ -105,7 +104,7 @@ export class Peers {
     );
     this.liveness = this.#detector;
     this.#detector.onChange((change) => {
-      this.gossip.partnersChanged();
+      this.gossip.partnersChanged(change);
       this.#livenessLog.changed(change);
     });
     this.#detector.onChange(({ node }) => this.#stateChanged(node));
@@ -159,14 +158,17 @@ export class Peers {
     const links = [...this.#links.values()];
     for (const { data } of links) data.start();
     for (const { background } of links) background.start();
-    this.#joining.begin(this.#detector.watched, joinIntervals * this.#config.heartbeat.intervalMs);
+    this.#joining.begin(
+      this.#detector.watched,
+      joinWaitMs(this.#detector, this.#config.heartbeat.intervalMs),
+    );
     this.#heartbeats.start();
     this.gossip.start();
     this.#locator.start();
   }
 
   /**
-   * Resolves once the first handshake with every peer has succeeded or failed, or after two heartbeat intervals. The handshakes let
+   * Resolves once the first handshake with every peer has succeeded or failed, or after `joinWaitMs`. The handshakes let
    * peers detect whether this store was rolled back, so this node must not assign dots until the promise resolves.
    * If the store has data from another replica ID, there is no timeout. The promise resolves, and `checked` becomes true, only when
    * all the approvers (see joining.ts) have accepted the store.

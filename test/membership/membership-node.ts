@@ -122,7 +122,7 @@ export class MembershipNode {
       },
     );
     this.liveness.onChange((change) => {
-      this.gossip.partnersChanged();
+      this.gossip.partnersChanged(change);
       dependencies.onChange(change);
     });
     this.gossip.onNews((news) => dependencies.onNews(news.map(({ node }) => node)));

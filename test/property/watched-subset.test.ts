@@ -46,3 +46,27 @@ test('nodes that monitor each other share peers for indirect probes, and adding 
   );
   expect(changed.length).toBe(32);
 });
+
+test('with regions, nodes monitor their own ring and at least four nodes of each other region, symmetrically', () => {
+  const sizes = fc.array(fc.integer({ min: 1, max: 30 }), { minLength: 1, maxLength: 3 });
+  const regionOf = (node: string): string => node.charAt(0);
+  fc.assert(
+    fc.property(sizes, (counts) => {
+      const regions = counts.map((length, region) => Array.from({ length }, (_, at) => `${region}-${at}`));
+      const nodes = regions.flat();
+      fc.pre(nodes.length > 8);
+      const watchedBy = new Map(nodes.map((node) => [node, watchedSubset(node, nodes, 4, regionOf)]));
+      for (const [node, watched] of watchedBy) {
+        expect(watched.filter((other) => !watchedBy.get(other)?.includes(node))).toEqual([]);
+        const own = regions.find((region) => region.includes(node)) as string[];
+        for (const region of regions) {
+          const there = watched.filter((other) => region.includes(other));
+          if (region === own) expect(there).toEqual(watchedSubset(node, own, 4));
+          else if (region.length <= own.length) expect(there).toHaveLength(Math.min(4, region.length));
+          else expect(there.length).toBeGreaterThanOrEqual(Math.min(4, region.length));
+        }
+      }
+    }),
+    { numRuns: 30 },
+  );
+});

@@ -8,6 +8,7 @@
 
 import { assert } from '../assert.ts';
 import { LocalHealth } from './local-health.ts';
+import type { PeerRegions } from './peer-regions.ts';
 import {
   type CheckContext,
   type FoundState,
@@ -101,6 +102,7 @@ const weighMs = 1_000;
 export class FailureDetector {
   readonly #options: FailureDetectorOptions;
   readonly #hearsay: GossipView;
+  readonly #regions: PeerRegions;
   readonly #health: LocalHealth;
   #watchedNodes: ReadonlySet<string> = new Set();
   #watched = new Map<string, Watched>();
@@ -123,7 +125,7 @@ export class FailureDetector {
   #published = '';
 
   constructor(
-    dependencies: { readonly hearsay: GossipView },
+    dependencies: { readonly hearsay: GossipView; readonly regions: PeerRegions },
     options: FailureDetectorOptions,
     nowMs: number,
   ) {
@@ -131,6 +133,7 @@ export class FailureDetector {
     assert(suspectPhi <= failedPhi, 'suspectPhi must not exceed failedPhi');
     this.#options = options;
     this.#hearsay = dependencies.hearsay;
+    this.#regions = dependencies.regions;
     this.#health = new LocalHealth(nowMs);
     this.#lookedMs = nowMs;
     this.#weighedMs = nowMs;
@@ -271,7 +274,8 @@ export class FailureDetector {
     const { self, watchedMax } = this.#options;
     assert(!peers.includes(self), 'the list of peers must not include this node');
     const members = [self, ...peers];
-    const nodes = new Set(watchedSubset(self, members, watchedMax));
+    const { regionOf } = this.#regions;
+    const nodes = new Set(watchedSubset(self, members, watchedMax, regionOf));
     const watched = new Map<string, Watched>();
     const unwatched = new Map<string, Unwatched>();
     const listenersOf = new Map<string, ReadonlySet<string>>();
@@ -283,7 +287,7 @@ export class FailureDetector {
         watched.set(node, heard ?? { suspicion, accusedIncarnation: 0, accusedMs: 0 });
         // Monitoring is symmetric: a node monitors exactly the nodes that monitor it.
         if (nodes.size < peers.length) {
-          listenersOf.set(node, new Set(watchedSubset(node, members, watchedMax)));
+          listenersOf.set(node, new Set(watchedSubset(node, members, watchedMax, regionOf)));
         }
       } else {
         const { state, reason, changedMs } = heard?.suspicion ??
@@ -302,11 +306,12 @@ export class FailureDetector {
     for (const prober of peer.suspicion.takeSilentProbers(nowMs)) {
       this.#probed.unanswered++;
       // A missing response from a prober that is up suggests a problem on this node. If the prober is down, no response is
-      // expected.
-      if (this.state(prober) === 'up') this.#health.badSign(nowMs);
+      // expected. The probe of a remote peer crosses regions, so its silence says nothing about this node either.
+      if (this.state(prober) === 'up' && !this.#regions.isRemote(node)) this.#health.badSign(nowMs);
     }
     const context: CheckContext = {
       timeoutFactor: this.#health.factor(nowMs),
+      roundTripMs: this.#regions.roundTripMs(node),
       probers: () => this.#probersFor(node),
     };
     const step = peer.suspicion.look(nowMs, context);
@@ -339,6 +344,7 @@ export class FailureDetector {
           prober !== node &&
           suspicion.state === 'up' &&
           suspicion.controlOpen &&
+          this.#regions.isWitness(prober, node) &&
           (listeners === undefined || listeners.has(prober)),
       )
       .map(([prober]) => prober);
@@ -363,7 +369,8 @@ export class FailureDetector {
 
   #weigh(node: string, unwatched: Unwatched, nowMs: number): void {
     const hearsay = this.#hearsay;
-    const credible = (by: string): boolean => this.state(by) !== 'failed';
+    const credible = (by: string): boolean =>
+      this.state(by) !== 'failed' && this.#regions.isWitness(by, node);
     const { state, by } = stateByVerdicts(hearsay.verdictsOn(node), hearsay.incarnationOf(node), credible);
     if (state === unwatched.state) return;
     const named = by.length > 3 ? `${by.slice(0, 3).join(', ')} and ${by.length - 3} more` : by.join(', ');
@@ -377,12 +384,15 @@ export class FailureDetector {
 
   #refute(nowMs: number): void {
     let accused = -1;
+    let isAccusedLocally = false;
     for (const verdict of this.#hearsay.verdictsOn(this.#options.self)) {
       if (verdict.incarnation > accused) accused = verdict.incarnation;
+      if (verdict.incarnation >= this.#incarnation && !this.#regions.isRemote(verdict.by))
+        isAccusedLocally = true;
     }
     if (accused < this.#incarnation) return;
     this.#incarnation = accused + 1;
-    this.#health.badSign(nowMs);
+    if (isAccusedLocally) this.#health.badSign(nowMs);
     this.#actions.push({ kind: 'announce', incarnation: this.#incarnation });
   }
 
@@ -403,14 +413,16 @@ export class FailureDetector {
     const verdicts: Verdict[] = [];
     for (const [node, { suspicion, accusedIncarnation }] of this.#watched) {
       const { state } = suspicion;
-      if (state === 'up' || verdicts.length === verdictsMax) continue;
+      if (state === 'up') continue;
       // If a suspect peer has never responded, don't publish a verdict, because this node may have only just started.
       if (state === 'suspect' && suspicion.heardMs === undefined) continue;
       // Don't report a peer that rejects this node's handshake. It's alive, and may not know yet that this node is a member.
       if (suspicion.rejects) continue;
       verdicts.push({ node, state, incarnation: accusedIncarnation });
     }
-    return verdicts;
+    // A cut makes all remote peers fail at once. Their verdicts must not displace those about local peers.
+    const rank = ({ node }: Verdict): number => Number(this.#regions.isRemote(node));
+    return verdicts.sort((a, b) => rank(a) - rank(b)).slice(0, verdictsMax);
   }
 
   #take(): readonly DetectorAction[] {

@@ -51,6 +51,8 @@ export interface FoundState {
 export interface CheckContext {
   /** The factor by which the acceptable pause and the probe timeout are extended. At least 1. */
   readonly timeoutFactor: number;
+  /** The round trip to the peer's region, which is added to the probe timeout. 0 or absent for a peer in this node's region. */
+  readonly roundTripMs?: number;
   /** Returns the nodes to ask for an indirect probe, in order of preference. Called when a probe starts. */
   readonly probers: () => readonly string[];
 }
@@ -255,9 +257,9 @@ export class PeerSuspicion {
     return this.#broken.data && this.#broken.control;
   }
 
-  #startProbe(nowMs: number, { probers, timeoutFactor }: CheckContext): SuspicionStep {
+  #startProbe(nowMs: number, { probers, timeoutFactor, roundTripMs = 0 }: CheckContext): SuspicionStep {
     const through = probers();
-    const untilMs = nowMs + this.#options.probeTimeoutMs * timeoutFactor;
+    const untilMs = nowMs + this.#options.probeTimeoutMs * timeoutFactor + roundTripMs;
     const silent = new Set(through);
     this.#probe = { untilMs, through, silent, reachedBy: undefined, over: false };
     // Even if there are no probers, wait for the probe timeout, because a broken connection may recover in that time.

@@ -20,7 +20,7 @@ export interface HeardVerdict extends Verdict {
   readonly by: string;
 }
 
-/** The maximum number of verdicts that a node publishes. A node never monitors more peers than this. */
+/** The maximum number of verdicts that a node publishes. A node never monitors more peers than this in its own region. */
 export const verdictsMax = 64;
 
 /**

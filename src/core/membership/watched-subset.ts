@@ -2,27 +2,63 @@
  * Selects the peers that a node monitors directly. In a large cluster, these are its nearest neighbors in both directions on a ring
  * of hashed node IDs. Monitoring is therefore symmetric, neighbors share most of their peers (which serve as indirect probers), and
  * a node that joins or leaves affects only the nodes near it.
+ *
+ * With regions, each region has its own ring, and a node also monitors a few nodes in every other region.
  */
+
+import type { RegionOfNode } from './peer-regions.ts';
+
+/** How many nodes a node monitors in another region. Nodes in the smaller of two regions monitor more, to keep the symmetry. */
+const remoteWatched = 4;
 
 /** Returns the peers to monitor, sorted: `watchedMax` of them, or all of them if there are at most 2 * `watchedMax` members. */
 export function watchedSubset(
   self: string,
   members: readonly string[],
   watchedMax: number,
+  regionOf?: RegionOfNode,
 ): readonly string[] {
   const others = members.filter((node) => node !== self);
   if (others.length < 2 * watchedMax) return others.sort();
-  const circle = [...members].map((node) => ({ node, place: placeOf(node) }));
-  circle.sort((a, b) => a.place - b.place || (a.node < b.node ? -1 : 1));
-  const own = circle.findIndex((each) => each.node === self);
+  if (regionOf?.(self) !== undefined) {
+    const regions = Map.groupBy(members, regionOf);
+    const local = regions.get(regionOf(self)) ?? [];
+    return [...regions.values()]
+      .flatMap((nodes) =>
+        nodes === local ? watchedSubset(self, local, watchedMax) : remoteSubset(self, local, nodes),
+      )
+      .sort();
+  }
+  const circle = circleOf(members);
+  const own = circle.indexOf(self);
   const watched: string[] = [];
   for (let step = 1; step <= watchedMax / 2; step++) {
     for (const at of [own + step, own - step]) {
       const neighbour = circle[(at + circle.length) % circle.length];
-      if (neighbour !== undefined) watched.push(neighbour.node);
+      if (neighbour !== undefined) watched.push(neighbour);
     }
   }
   return watched.sort();
+}
+
+/** Pairs each node of the larger region with consecutive nodes at the same relative position on the smaller region's ring. */
+function remoteSubset(self: string, local: readonly string[], remote: readonly string[]): readonly string[] {
+  const [here, there] = [circleOf(local), circleOf(remote)];
+  const own = here.indexOf(self);
+  // If the sizes are equal, both regions must still agree on which one counts as the larger.
+  const isLarger =
+    here.length === there.length ? (here[0] as string) < (there[0] as string) : here.length > there.length;
+  const [large, small] = isLarger ? [here.length, there.length] : [there.length, here.length];
+  const arePaired = (inLarge: number, inSmall: number): boolean =>
+    (inSmall - Math.floor((inLarge * small) / large) + small) % small < remoteWatched;
+  return there.filter((_, at) => (isLarger ? arePaired(own, at) : arePaired(at, own)));
+}
+
+function circleOf(members: readonly string[]): readonly string[] {
+  return members
+    .map((node) => ({ node, place: placeOf(node) }))
+    .sort((a, b) => a.place - b.place || (a.node < b.node ? -1 : 1))
+    .map(({ node }) => node);
 }
 
 /**

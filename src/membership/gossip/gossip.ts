@@ -62,6 +62,7 @@ export class Gossip {
   readonly #isNewRejection = firstOccurrences(100);
   #partners: { readonly up: readonly string[]; readonly failed: readonly string[] } | undefined;
   #timer: Timer | undefined;
+  #reconnectedMs = Number.NEGATIVE_INFINITY;
   #closed = false;
 
   constructor(dependencies: GossipDependencies, options: GossipOptions) {
@@ -105,6 +106,21 @@ export class Gossip {
   /** Must be called when a peer fails or recovers. */
   partnersChanged(): void {
     this.#partners = undefined;
+  }
+
+  /**
+   * Resumes gossip with a peer after a cut. Its old stream is closed, because TCP's backoff can keep that stream silent for as long
+   * as the cut lasted. Many peers return at once, so at most one exchange per interval starts early.
+   */
+  reconnect(node: string): void {
+    const peer = this.#peers.get(node);
+    if (peer === undefined || this.#timer === undefined || this.#closed) return;
+    const stale = this.#conversations.get(node);
+    if (stale !== undefined) this.#end(stale);
+    const nowMs = this.#deps.env.clock.monotonicMs();
+    if (nowMs - this.#reconnectedMs < this.#options.intervalMs) return;
+    this.#reconnectedMs = nowMs;
+    this.#begin(peer);
   }
 
   /** The number of open outgoing streams. */

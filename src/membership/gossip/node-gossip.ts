@@ -8,7 +8,7 @@ import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Admit } from '../../peer-link/hello.ts';
-import type { LivenessState } from '../liveness/liveness.ts';
+import type { LivenessChange, LivenessState } from '../liveness/liveness.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';
 import { GossipCodec } from './gossip-codec.ts';
 import { type GossipCounters, GossipExchange } from './gossip-exchange.ts';
@@ -127,8 +127,10 @@ export class NodeGossip {
   }
 
   /** Must be called when a peer fails or recovers. */
-  partnersChanged(): void {
+  partnersChanged({ node, from }: Pick<LivenessChange, 'node' | 'from'>): void {
+    const { layout } = this.#deps;
     this.#gossip.partnersChanged();
+    if (from === 'failed' && layout.regionOf(node) !== layout.region) this.#gossip.reconnect(node);
   }
 
   /** Registers a listener for changes to the entries of other nodes. */

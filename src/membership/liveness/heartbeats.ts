@@ -92,7 +92,9 @@ export class Heartbeats {
       probe: (node, done) => {
         // Use a shorter timeout than the requester does, so that a negative result reaches the requester in time. A requester that
         // gets no response at all assumes that its own health is poor.
-        const timeoutMs = probeShare * config.failureDetector.probeTimeoutMs;
+        const timeoutMs =
+          probeShare * config.failureDetector.probeTimeoutMs +
+          dependencies.detector.regions.roundTripMs(node);
         return this.#listening.get(node)?.heartbeat.probe(timeoutMs, done) ?? false;
       },
     });

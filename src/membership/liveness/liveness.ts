@@ -9,6 +9,7 @@ import {
   FailureDetector,
   type ProbeCounts,
 } from '../../core/membership/failure-detector.ts';
+import { PeerRegions, type RegionOfNode } from '../../core/membership/peer-regions.ts';
 import type { PeerState, WatchedChannel } from '../../core/membership/peer-suspicion.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { noVerdictBoard, type VerdictBoard } from '../gossip/verdict-board.ts';
@@ -74,6 +75,8 @@ export interface AccrualLivenessDependencies {
   readonly board?: VerdictBoard;
   /** Asks `probers` to probe `node`. The results must be passed to `probed`. The default does nothing. */
   readonly askToProbe?: (node: string, probers: readonly string[]) => void;
+  /** By default, the cluster has no regions. */
+  readonly regionOf?: RegionOfNode;
 }
 
 /** See the `failureDetector` section of the configuration, which documents these options and uses the same defaults. */
@@ -104,7 +107,8 @@ interface Measured {
 
 /** Implements `Liveness` with phi accrual, indirect probes and gossiped verdicts. */
 export class AccrualLiveness implements Liveness {
-  readonly #dependencies: Required<AccrualLivenessDependencies>;
+  readonly regions: PeerRegions;
+  readonly #dependencies: Required<Omit<AccrualLivenessDependencies, 'regionOf'>>;
   #peers: readonly string[];
   readonly #pollMs: number;
   readonly #detector: FailureDetector;
@@ -115,10 +119,11 @@ export class AccrualLiveness implements Liveness {
   constructor(dependencies: AccrualLivenessDependencies, options: AccrualLivenessOptions) {
     const deps = { board: noVerdictBoard, askToProbe: () => {}, ...dependencies };
     this.#dependencies = deps;
+    this.regions = new PeerRegions(options.self, deps.regionOf);
     this.#peers = options.peers;
     this.#pollMs = options.lookMs ?? 100;
     this.#detector = new FailureDetector(
-      { hearsay: deps.board },
+      { hearsay: deps.board, regions: this.regions },
       {
         intervalMs: 500,
         suspectPhi: 5,
@@ -227,6 +232,7 @@ export class AccrualLiveness implements Liveness {
       measured.clockOffsetMicros = clockOffsetMicros;
       measured.roundTripMs += (roundTripMs - measured.roundTripMs) / 8;
     }
+    this.regions.measured(node, this.#measured);
     this.#act(this.#detector.answered(node, sample.regular, this.#nowMs));
   }
 

@@ -1,5 +1,6 @@
 /** A failure detector with scripted peers and a suspicion board that the test controls. */
 
+import type { RegionOfNode } from '../../../src/core/membership/peer-regions.ts';
 import type { HeardVerdict, Verdict } from '../../../src/core/membership/verdict.ts';
 import type { VerdictBoard } from '../../../src/membership/gossip/verdict-board.ts';
 import {
@@ -52,12 +53,13 @@ export interface LivenessWorld {
 export function livenessWorld(
   peers: readonly string[],
   options: Partial<AccrualLivenessOptions> = {},
+  regionOf: RegionOfNode = () => undefined,
 ): LivenessWorld {
   const env = new FakeEnv();
   const board = new TestBoard();
   const probes: string[] = [];
   const liveness = new AccrualLiveness(
-    { env, board, askToProbe: (node, probers) => probes.push(`${node} through ${probers.join()}`) },
+    { env, board, regionOf, askToProbe: (node, probers) => probes.push(`${node} through ${probers.join()}`) },
     { self: 'n1', peers, ...options },
   );
   const changes: LivenessChange[] = [];
