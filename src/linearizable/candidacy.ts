@@ -8,7 +8,8 @@ import { roundMax } from '../core/linearizable/stamp.ts';
 import type { Timers } from '../env/env.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
 
-export interface CandidacyParts extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners' | 'client'> {
+export interface CandidacyParts
+  extends Pick<OwnersQueryParts, 'self' | 'clock' | 'owners' | 'regions' | 'client'> {
   /** The identity that this process sends in prepare requests. */
   readonly leader: Leader;
   readonly promises: { get(place: KeyPartition): PartitionPromise };
@@ -73,8 +74,10 @@ export class Candidacy {
     return this.#parts.clock.monotonicMs() < this.#restsUntilMs;
   }
 
+  /** Stays out of elections for `durationMs`, plus the allowance for other regions. */
   rest(durationMs: number): void {
-    this.#restsUntilMs = this.#parts.clock.monotonicMs() + durationMs;
+    const { clock, regions } = this.#parts;
+    this.#restsUntilMs = clock.monotonicMs() + durationMs + regions.allowanceMs(this.#place);
   }
 
   /** Records that an acceptor rejected a request because it has promised this ballot. */
@@ -108,15 +111,16 @@ export class Candidacy {
   }
 
   #askForPromises(ask: Ask, round: number, groups: OwnerGroups): Promise<Shown> {
-    const { clock, timers, leader } = this.#parts;
+    const { clock, timers, leader, regions } = this.#parts;
+    const allowanceMs = regions.allowanceMs(this.#place);
     const query = { kind: 'promise', round, leader } as const;
-    const deadlineMs = clock.monotonicMs() + roundTimeoutMs;
+    const deadlineMs = clock.monotonicMs() + roundTimeoutMs + allowanceMs;
     const key = { ...this.#place, recordKey: noKey };
     return new Promise((resolve) => {
       /** The votes for other candidates in this ballot, as a map from acceptor to candidate. Both are store IDs. */
       const rivals = new Map<number, number>();
       const onRejected: Query['onRejected'] = (promised, rival, owner) => {
-        timers.after(afterRejectionMs, () => resolve(undefined));
+        timers.after(afterRejectionMs + allowanceMs, () => resolve(undefined));
         if (promised !== round || rival === undefined || this.#heard.round !== round) return;
         rivals.set(owner, rival.store).set(rival.store, rival.store);
         if (isMajority(groups, (store) => rivals.get(store) === rival.store))
@@ -141,10 +145,10 @@ export class Candidacy {
   }
 
   #isMajorityConnected(groups: OwnerGroups): boolean {
-    const { owners, client } = this.#parts;
+    const { owners, client, regions } = this.#parts;
     return isMajority(groups, (store) => {
       const node = owners.nodeOf(store);
-      return node !== undefined && client.storeOf(node) === store;
+      return node !== undefined && client.storeOf(node) === store && !regions.isSilentRemote(node);
     });
   }
 }

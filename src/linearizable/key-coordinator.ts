@@ -33,6 +33,7 @@ import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
+import { findDetour } from './detours.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
@@ -136,7 +137,8 @@ export class KeyCoordinator implements KeyOperations {
     deadlineMs: number,
   ): Promise<void> {
     const key = this.keyOf(recordKey, ownerClass);
-    const route = this.#routes.to(key);
+    let route = this.#routes.to(key);
+    if (route?.isCutOff === true) route = await this.#detour(key);
     if (route === undefined || route.relay) return;
     if (route.node !== this.#deps.self) {
       const call = { damagedStore: corruption?.owner ?? 0, damage: corruption?.damage ?? 0 };
@@ -160,6 +162,20 @@ export class KeyCoordinator implements KeyOperations {
     if (!(lead instanceof Leadership)) return lead;
     await partition.execute(lead, key, begin, deadlineMs);
     return undefined;
+  }
+
+  /** Returns the replica in the leader region that this node would send the key's operations to, if there is one. */
+  relayTargetOf(key: AskedKey): NodeId | undefined {
+    const route = this.#routes.to(key);
+    return route?.relay === false && this.#deps.regions.isInLeaderRegion(route.node, key)
+      ? route.node
+      : undefined;
+  }
+
+  /** Returns a route through a third region if there is one, and otherwise the usual route. */
+  async #detour(key: AskedKey): Promise<LeaderRoute | undefined> {
+    const via = await findDetour(this.#deps, key);
+    return via === undefined ? this.#routes.to(key) : this.#routes.detour(key, via);
   }
 
   keyOf(recordKey: Uint8Array, ownerClass: OwnerClass): AskedKey {
@@ -202,7 +218,8 @@ export class KeyCoordinator implements KeyOperations {
       }
       this.#requireMajority(key);
       if (env.clock.monotonicMs() >= deadlineMs) throw this.#tooLate(operation);
-      const route = this.#routes.to(key);
+      let route = this.#routes.to(key);
+      if (route?.isCutOff === true && passedOn === undefined) route = await this.#detour(key);
       if (route === undefined) continue;
       if (route.relay && passedOn !== undefined) {
         // Forwarding the operation again could create a loop.
@@ -304,19 +321,22 @@ export class KeyCoordinator implements KeyOperations {
     deadlineMs: number,
     span?: Span,
   ): Promise<Led<Uint8Array>> {
-    const { env, peers, layout } = this.#deps;
+    const { env, peers, layout, regions } = this.#deps;
     const { node } = route;
     const sentMs = env.clock.monotonicMs();
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, (deadlineMs - sentMs) * 0.95);
+    const allowanceMs = regions.allowanceMs(key);
+    // A request may take four round trips: to the leader, and then for an election, a read and a write.
+    const isShort = timeoutMs < shortDeadlineMs + 2 * allowanceMs;
     return new Promise((resolve) => {
       const passed: PassedOperation = { key, route, sentMs };
-      this.#silences.add(passed, sentMs + silentMsMax);
+      this.#silences.add(passed, sentMs + silentMsMax + allowanceMs);
       const responded = (outcome: CallOutcome): void => {
-        const isExcused = timeoutMs < shortDeadlineMs || (this.#respondedMs.get(node) ?? 0) > sentMs;
+        const isExcused = isShort || (this.#respondedMs.get(node) ?? 0) > sentMs;
         // If the call timed out on a short deadline, leave it in `#silences` so that its timer still fires. Otherwise, a node that
         // makes only short-deadline calls would never detect a dead leader.
-        if (outcome.kind !== 'timed-out' || timeoutMs >= shortDeadlineMs) this.#silences.delete(passed);
+        if (outcome.kind !== 'timed-out' || !isShort) this.#silences.delete(passed);
         const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);

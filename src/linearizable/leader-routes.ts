@@ -1,6 +1,7 @@
 /**
  * Chooses the node to send a key's operations to. The partition's first replica normally leads, and other replicas redirect to the
- * leader. If the leader is unreachable or silent for a second, another replica is asked to take over.
+ * leader. If the leader is unreachable or silent for a second, another replica is asked to take over. With regions, that is a
+ * replica in the leader region if possible.
  */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
@@ -8,12 +9,15 @@ import type { NodeId } from '../core/identity.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { KnownLeader } from '../core/linearizable/leadership.ts';
 import type { Env } from '../env/env.ts';
+import type { PartitionRegions } from './partition-regions.ts';
 
 export interface LeaderRoutesDependencies {
   readonly env: Pick<Env, 'clock' | 'random'>;
   readonly self: NodeId;
   readonly replicasOf: (place: KeyPartition) => readonly NodeId[];
   readonly isUp: (node: NodeId) => boolean;
+  /** Only consulted if the cluster has regions. */
+  readonly regions?: PartitionRegions;
 }
 
 export interface LeaderRoute {
@@ -24,6 +28,8 @@ export interface LeaderRoute {
   readonly relay: boolean;
   /** If `relay` is true, the ballot of the leader that the operation is forwarded to. */
   readonly relayedRound?: number;
+  /** True if the route may start an election because this node can't reach the leader region. See `findDetour`. */
+  readonly isCutOff?: boolean;
 }
 
 interface Known {
@@ -42,6 +48,8 @@ interface Unable {
 
 /** How long to avoid a node that did not respond or could not lead. */
 const avoidedMs = 1_000;
+/** How long a detour is used before it has to be confirmed again. */
+const detourMs = 5_000;
 
 export class LeaderRoutes {
   readonly #deps: LeaderRoutesDependencies;
@@ -54,6 +62,7 @@ export class LeaderRoutes {
    * depose the other.
    */
   readonly #unable = new PartitionTable<Map<NodeId, Unable>>();
+  readonly #detours = new PartitionTable<{ readonly via: NodeId; readonly untilMs: number }>();
 
   constructor(dependencies: LeaderRoutesDependencies) {
     this.#deps = dependencies;
@@ -61,23 +70,41 @@ export class LeaderRoutes {
 
   /** Returns `undefined` if no replica is reachable. */
   to(place: KeyPartition): LeaderRoute | undefined {
-    const { replicasOf, env } = this.#deps;
+    const { replicasOf, env, regions } = this.#deps;
     const known = this.#known.get(place);
     const { leader, namedBy, round = 0 } = known ?? {};
     if (leader !== undefined && this.#isReachable(leader, place))
       return { node: leader, replaces: 0, relay: false };
+    const isCutOff = regions?.isCutOff(place) === true;
+    const detour = isCutOff ? this.#detours.get(place) : undefined;
+    if (
+      detour !== undefined &&
+      env.clock.monotonicMs() < detour.untilMs &&
+      this.#isReachable(detour.via, place)
+    )
+      return { node: detour.via, replaces: 0, relay: true };
     // If the leader is unreachable, relay through the node that reported it. Otherwise, during a partial network partition, nodes
-    // that can reach different replicas would keep forcing elections.
-    if (leader !== undefined && namedBy !== undefined && this.#isReachable(namedBy, place))
+    // that can reach different replicas would keep forcing elections. A cut from the leader region needs a detour instead, because
+    // it usually affects that node too.
+    const mayRelay = leader !== undefined && !(isCutOff && regions?.isInLeaderRegion(leader, place));
+    if (mayRelay && namedBy !== undefined && this.#isReachable(namedBy, place))
       return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
     const replicas = replicasOf(place).filter((node) => this.#deps.isUp(node) || node === this.#deps.self);
     const better = replicas.filter((node) => this.#isReachable(node, place));
+    const preferred = regions?.hasRegions === true ? regions.preferred(better, place) : undefined;
+    if (preferred !== undefined) return { node: preferred, replaces: round, relay: false, isCutOff };
     const candidates = better.length > 0 ? better : replicas;
     const isAsUsual = candidates[0] === replicasOf(place)[0];
     const node = isAsUsual
       ? candidates[0]
       : candidates[Math.floor(env.random.fraction() * candidates.length)];
     return node && { node, replaces: round, relay: false };
+  }
+
+  /** Relays the partition's operations through `via` for a while, unless this node reaches a leader or the leader region. */
+  detour(place: KeyPartition, via: NodeId): LeaderRoute {
+    this.#detours.set(place, { via, untilMs: this.#deps.env.clock.monotonicMs() + detourMs });
+    return { node: via, replaces: 0, relay: true };
   }
 
   /** Records the leader that node `by` reported. */
@@ -112,18 +139,20 @@ export class LeaderRoutes {
       known.leader = undefined;
       known.namedBy = undefined;
     }
-    if (!relay && node !== this.#deps.self) this.#avoided.set(node, this.#avoidedUntilMs);
+    if (relay) this.#detours.delete(place);
+    else if (node !== this.#deps.self) this.#avoided.set(node, this.#avoidedUntilMs(place));
   }
 
   /** Stops asking the node to lead this partition for a while. */
   #leave(place: KeyPartition, node: NodeId, round: number): void {
     const unable = this.#unable.get(place) ?? new Map<NodeId, Unable>();
-    unable.set(node, { untilMs: this.#avoidedUntilMs, round });
+    unable.set(node, { untilMs: this.#avoidedUntilMs(place), round });
     this.#unable.set(place, unable);
   }
 
-  get #avoidedUntilMs(): number {
-    return this.#deps.env.clock.monotonicMs() + avoidedMs;
+  #avoidedUntilMs(place: KeyPartition): number {
+    const { env, regions } = this.#deps;
+    return env.clock.monotonicMs() + avoidedMs + (regions?.allowanceMs(place) ?? 0);
   }
 
   #isReachable(node: NodeId, place: KeyPartition): boolean {

@@ -121,12 +121,15 @@ export class Leaders implements BackgroundService {
   }
 
   #handBack(): void {
-    const { owners, self, client } = this.#deps;
+    const { owners, self, client, regions } = this.#deps;
     for (const lead of this.#partitions.values()) {
       if (lead.present === undefined) continue;
       const [first] = owners.replicasOf(lead.place);
-      if (first !== undefined && first !== self && client.isResponding(first))
-        void lead.stepDownWhenIdle('handed-back', drainTimeoutMs);
+      // Outside the leader region, hand back to any of its replicas, because the first one may be down for a long time.
+      const hasSuccessor = regions.isInLeaderRegion(self, lead.place)
+        ? first !== undefined && first !== self && client.isResponding(first)
+        : !regions.isCutOff(lead.place);
+      if (hasSuccessor) void lead.stepDownWhenIdle('handed-back', drainTimeoutMs);
     }
   }
 }

@@ -18,6 +18,7 @@ function handlers(records: OwnRecords, isCopying: boolean): LinearizableCalls {
     storeRebuild: { isCopying },
     keyCoordinator: {
       keyOf: (recordKey, ownerClass) => ({ recordKey, ownerClass, partition: partitionId(1) }),
+      relayTargetOf: never,
     },
     keyMaintenance: { lead: never },
     executeOperation: never,

@@ -36,7 +36,7 @@ export interface LinearizableCallsDependencies {
   readonly store: number;
   /** While the store is being rebuilt, it must not make Paxos promises, so it responds to all leaders with `other-store`. */
   readonly storeRebuild: { readonly isCopying: boolean };
-  readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf'>;
+  readonly keyCoordinator: Pick<KeyCoordinator, 'keyOf' | 'relayTargetOf'>;
   readonly keyMaintenance: Pick<KeyMaintenance, 'lead'>;
   /** See `KeyValueService.executeOperation`. */
   readonly executeOperation: (
@@ -89,6 +89,7 @@ export function linearizableHandlers(deps: LinearizableCallsDependencies): Linea
     leadKey: async (call, { deadlineMs, placedBy, span }) => {
       const { operation, replaces, relay } = call;
       if (operation.length === 0) {
+        if (relay) return notLed({ node: keyCoordinator.relayTargetOf(placeOf(call.key)), round: 0 });
         // Copy the key, which aliases the received frame.
         const leader = await keyMaintenance.lead(placeOf(new Uint8Array(call.key)), call);
         return leader === undefined ? led(nothing) : notLed(leader);

@@ -18,12 +18,14 @@ import type { Clock } from '../env/env.ts';
 import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerClient } from './owner-client.ts';
+import type { PartitionRegions } from './partition-regions.ts';
 import type { VotingOwners } from './voting-owners.ts';
 
 export interface OwnersQueryParts {
   readonly self: NodeId;
   readonly clock: Clock;
   readonly owners: VotingOwners;
+  readonly regions: PartitionRegions;
   readonly client: Pick<OwnerClient, 'ask' | 'isResponding' | 'storeOf' | 'recoveryAdvice'>;
   readonly layout: Pick<ClusterLayout, 'version' | 'serving' | 'reached'>;
   readonly queries: Deadlines<OwnersQuery>;

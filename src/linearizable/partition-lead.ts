@@ -129,6 +129,11 @@ export class PartitionLead {
     const { node, round } = this.#candidacy.knownLeader;
     if (node !== undefined && round > replaces) return { node, round };
     if (isBehind || this.#candidacy.isResting) return { node: undefined, round };
+    // Outside the leader region, run only when asked to replace a leader. The sender has then tried the leader region, whereas
+    // any other request may just have been routed to the previous leader.
+    const { regions, self } = this.#parts;
+    const isUnasked = replaces === 0 && round > 0 && this.#taking === undefined;
+    if (isUnasked && !regions.isInLeaderRegion(self, this.place)) return { node: undefined, round };
     this.#taking ??= this.#take().finally(() => {
       this.#taking = undefined;
     });
@@ -215,8 +220,8 @@ export class PartitionLead {
     this.#isWatched = this.#waiting > 0;
     if (!this.#isWatched) return false;
     const nowMs = this.#parts.clock.monotonicMs();
-    if (nowMs - this.#waitingSinceMs >= majorityMsMax && this.#lead !== undefined)
-      this.#resign('no-majority');
+    const limitMs = majorityMsMax + this.#parts.regions.allowanceMs(this.place);
+    if (nowMs - this.#waitingSinceMs >= limitMs && this.#lead !== undefined) this.#resign('no-majority');
     return true;
   }
 
@@ -238,8 +243,8 @@ export class PartitionLead {
   async stepDownWhenIdle(why: 'handed-back' | 'renewed', waitMs: number): Promise<void> {
     if (this.present === undefined || this.#ending !== undefined) return;
     this.#ending = Promise.withResolvers();
-    const { clock, timers } = this.#parts;
-    const untilMs = clock.monotonicMs() + waitMs;
+    const { clock, timers, regions } = this.#parts;
+    const untilMs = clock.monotonicMs() + waitMs + regions.allowanceMs(this.place);
     try {
       while (this.#requests > 0 && clock.monotonicMs() < untilMs) await sleep(timers, drainPollMs);
       if (this.#requests > 0 || this.present === undefined) return;

@@ -12,7 +12,8 @@ import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerPeers } from './owner-client.ts';
 import { type OwnersQueryParts, shownState } from './owners-query.ts';
 
-export interface QuorumReadParts extends Pick<OwnersQueryParts, 'self' | 'owners' | 'client' | 'layout'> {
+export interface QuorumReadParts
+  extends Pick<OwnersQueryParts, 'self' | 'owners' | 'regions' | 'client' | 'layout'> {
   readonly peers: Omit<OwnerPeers, 'heartbeatAgoMs'>;
 }
 
@@ -31,15 +32,17 @@ export function readQuorum(
   seenRevision?: number,
   span?: Span,
 ): Promise<QuorumRead | undefined> {
-  const { owners, self, peers, client, layout } = parts;
+  const { owners, self, peers, client, layout, regions } = parts;
   const groups = owners.groupsOf(key);
   const nearest = allOwners(groups)
     .flatMap((store) => {
       const node = owners.nodeOf(store);
       if (node === undefined || !peers.isUp(node)) return [];
-      return { store, node, costMs: node === self ? -1 : peers.latencyMs(node) };
+      const costMs = node === self ? -1 : peers.latencyMs(node);
+      return { store, node, distanceMs: regions.distanceMs(node), costMs };
     })
-    .sort((a, b) => a.costMs - b.costMs);
+    // Sort by region first. The latency of calls misleads, because a nearby leader's calls include its wait for other regions.
+    .sort((a, b) => a.distanceMs - b.distanceMs || a.costMs - b.costMs);
   // Query only the nearest acceptors that form a majority.
   let count = 1;
   const isEnough = (): boolean =>
@@ -47,6 +50,7 @@ export function readQuorum(
   while (count <= nearest.length && !isEnough()) count++;
   if (count > nearest.length) return Promise.resolve(undefined);
   const { version } = layout;
+  const waitMs = timeoutMs + regions.allowanceMs(key);
   return new Promise((resolve) => {
     const shown: ShownState[] = [];
     const hear = (owner: number, response: AskedResponse): void => {
@@ -66,7 +70,7 @@ export function readQuorum(
     for (const [at, { store, node }] of nearest.slice(0, count).entries()) {
       const isStampEnough = at > 0 && seenRevision === undefined;
       const query = { kind: 'show', round: 0, isStampEnough } as const;
-      client.ask(node, { key, store, query }, timeoutMs, (response) => hear(store, response), version, span);
+      client.ask(node, { key, store, query }, waitMs, (response) => hear(store, response), version, span);
     }
   });
 }

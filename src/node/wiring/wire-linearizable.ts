@@ -8,6 +8,7 @@ import { KeyMaintenance } from '../../linearizable/key-maintenance.ts';
 import { Leaders } from '../../linearizable/leaders.ts';
 import { type LinearizableCalls, linearizableHandlers } from '../../linearizable/linearizable-calls.ts';
 import { OwnerClient } from '../../linearizable/owner-client.ts';
+import { PartitionRegions } from '../../linearizable/partition-regions.ts';
 import type { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import { VotingOwners } from '../../linearizable/voting-owners.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -30,8 +31,15 @@ export function wireLinearizable(
 ): LinearizableParts {
   const { store: disk, acceptor: records } = replica;
   const store = disk.identity.replicaId;
-  const shared = { env, self: layout.self.id, layout, peers, records, owners: new VotingOwners(layout) };
-  const client = new OwnerClient({ ...shared, store, heartbeatMs: options.heartbeatMs });
+  const base = { env, self: layout.self.id, layout, peers, records, owners: new VotingOwners(layout) };
+  const client = new OwnerClient({ ...base, store, heartbeatMs: options.heartbeatMs });
+  const regions = new PartitionRegions({
+    ...base,
+    regionOf: layout.regionOf,
+    roundTripMs: (node) => peers.liveness.regions.roundTripMs(node),
+    isResponding: (node) => client.isResponding(node),
+  });
+  const shared = { ...base, regions };
   const leaders = new Leaders({
     ...shared,
     client,

@@ -13,6 +13,7 @@ import { KeyCoordinator } from '../../../src/linearizable/key-coordinator.ts';
 import type { KeyOperation } from '../../../src/linearizable/key-operation.ts';
 import { Leaders } from '../../../src/linearizable/leaders.ts';
 import type { OwnersQuery, OwnersQueryParts } from '../../../src/linearizable/owners-query.ts';
+import { PartitionRegions } from '../../../src/linearizable/partition-regions.ts';
 import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
 import type { PeerLink } from '../../../src/peer-link/peer-link.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
@@ -86,10 +87,18 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     },
     ownersOf: () => placed,
   };
+  const owners = new VotingOwners(voted);
   const parts = {
     clock: env.clock,
     self,
-    owners: new VotingOwners(voted),
+    owners,
+    regions: new PartitionRegions({
+      self,
+      owners,
+      regionOf: () => undefined,
+      roundTripMs: () => 0,
+      isResponding: isUp,
+    }),
     client,
     layout,
     queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),

@@ -593,7 +593,10 @@ export interface LeadKey {
   key: Uint8Array;
   /** The ballot of a leader that the sender considers dead, or 0 for none. */
   replaces: number;
-  /** True if the sender can't reach the leader, so the receiver should forward the request. */
+  /**
+   * True if the sender can't reach the leader, so the receiver should forward the request. Without an
+   * operation, the receiver only names the replica in the leader region that it would forward to, if there is one.
+   */
   relay: boolean;
   /** The replica ID of the store whose record is corrupt, or 0 for none. */
   damagedStore: number;

@@ -1,0 +1,45 @@
+/**
+ * Finds a way to the leader region through a third region. If only the link between two regions is cut, each of them can still form
+ * a majority with the third. They would take leadership from each other on every request, so the region that shouldn't lead forwards
+ * its requests through the third region instead.
+ */
+
+import type { NodeId } from '../core/identity.ts';
+import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import { typedOutcome } from '../peer-link/peer-request.ts';
+import type { QuorumReadParts } from './quorum-read.ts';
+
+const timeoutMs = 250;
+const nothing = new Uint8Array(0);
+
+/** Resolves with the first replica in a third region to report that it reaches the leader region, or `undefined` if none does. */
+export function findDetour(
+  { peers, layout, regions }: Pick<QuorumReadParts, 'peers' | 'layout' | 'regions'>,
+  key: AskedKey,
+): Promise<NodeId | undefined> {
+  const bystanders = regions.bystandersOf(key);
+  const value = {
+    operation: nothing,
+    key: key.recordKey,
+    damagedStore: 0,
+    damage: 0,
+    replaces: 0,
+    relay: true,
+  };
+  return new Promise((resolve) => {
+    let pending = bystanders.length;
+    if (pending === 0) resolve(undefined);
+    for (const node of bystanders) {
+      peers.link(node).call(
+        { $case: 'leadKey', value },
+        timeoutMs + regions.allowanceMs(key),
+        (outcome) => {
+          const response = typedOutcome('leadKey', outcome);
+          if (response.kind === 'reply' && response.value.leader !== '') resolve(node);
+          else if (--pending === 0) resolve(undefined);
+        },
+        layout.version,
+      );
+    }
+  });
+}

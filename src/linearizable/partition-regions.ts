@@ -1,0 +1,92 @@
+/** Relates a partition's replicas to regions. In a cluster without regions, every replica is in the leader region and 0 ms away. */
+
+import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
+import type { NodeId } from '../core/identity.ts';
+import { allOwners } from '../core/linearizable/owner-groups.ts';
+import type { VotingOwners } from './voting-owners.ts';
+
+export interface PartitionRegionsDependencies {
+  readonly self: NodeId;
+  readonly owners: Pick<VotingOwners, 'replicasOf' | 'groupsOf' | 'nodeOf'>;
+  readonly regionOf: (node: NodeId) => string | undefined;
+  /** Returns the measured round trip to a node's region, or 0 if that is this node's region. */
+  readonly roundTripMs: (node: NodeId) => number;
+  /** See `OwnerClient.isResponding`. */
+  readonly isResponding: (node: NodeId) => boolean;
+}
+
+export class PartitionRegions {
+  readonly #deps: PartitionRegionsDependencies;
+
+  constructor(dependencies: PartitionRegionsDependencies) {
+    this.#deps = dependencies;
+  }
+
+  get hasRegions(): boolean {
+    return this.#deps.regionOf(this.#deps.self) !== undefined;
+  }
+
+  /** Returns how much longer the partition's timeouts are than within one region: two round trips to its farthest acceptor. */
+  allowanceMs(place: KeyPartition): number {
+    if (!this.hasRegions) return 0;
+    const { owners, roundTripMs } = this.#deps;
+    let farthestMs = 0;
+    for (const store of allOwners(owners.groupsOf(place))) {
+      const node = owners.nodeOf(store);
+      if (node !== undefined) farthestMs = Math.max(farthestMs, roundTripMs(node));
+    }
+    return 2 * farthestMs;
+  }
+
+  /** Returns the round trip to the node's region, or infinity if the node is silent. */
+  distanceMs(node: NodeId): number {
+    const { self, roundTripMs, isResponding } = this.#deps;
+    if (!this.hasRegions || node === self) return 0;
+    return isResponding(node) ? roundTripMs(node) : Number.POSITIVE_INFINITY;
+  }
+
+  /** Returns true if the node is in another region and has stopped responding. Connections outlive a cut by several seconds. */
+  isSilentRemote(node: NodeId): boolean {
+    const { self, regionOf, isResponding } = this.#deps;
+    return regionOf(node) !== regionOf(self) && !isResponding(node);
+  }
+
+  /** The leader region is that of the partition's first replica. */
+  isInLeaderRegion(node: NodeId, place: KeyPartition): boolean {
+    if (!this.hasRegions) return true;
+    const { owners, regionOf } = this.#deps;
+    return regionOf(node) === regionOf(owners.replicasOf(place)[0] as NodeId);
+  }
+
+  /** Returns true if this node reaches none of the partition's replicas in the leader region. */
+  isCutOff(place: KeyPartition): boolean {
+    if (!this.hasRegions) return false;
+    const { self, owners, isResponding } = this.#deps;
+    return !owners
+      .replicasOf(place)
+      .some((node) => this.isInLeaderRegion(node, place) && (node === self || isResponding(node)));
+  }
+
+  /** Returns the responding replicas in third regions, which may still reach the leader region when this node doesn't. */
+  bystandersOf(place: KeyPartition): readonly NodeId[] {
+    const { self, owners, regionOf, isResponding } = this.#deps;
+    return owners
+      .replicasOf(place)
+      .filter((node) => regionOf(node) !== regionOf(self) && !this.isInLeaderRegion(node, place))
+      .filter(isResponding);
+  }
+
+  /**
+   * Returns the candidate that should lead: the first in the leader region, or else the first in the region with the most replicas.
+   * All nodes make the same choice, because competing elections are slow across regions.
+   */
+  preferred(candidates: readonly NodeId[], place: KeyPartition): NodeId | undefined {
+    const { owners, regionOf } = this.#deps;
+    const copiesNear = (node: NodeId): number =>
+      owners.replicasOf(place).filter((replica) => regionOf(replica) === regionOf(node)).length;
+    return (
+      candidates.find((node) => this.isInLeaderRegion(node, place)) ??
+      candidates.toSorted((a, b) => copiesNear(b) - copiesNear(a))[0]
+    );
+  }
+}
