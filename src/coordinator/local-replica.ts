@@ -57,6 +57,8 @@ export interface LocalReplicaDependencies {
   readonly records: LocalRecords;
   readonly layout: Pick<PlacingLayout, 'serving'>;
   readonly timers: Timers;
+  /** Whether the store started empty and may not serve reads of the key yet. */
+  readonly isSyncing: (recordKey: Uint8Array) => boolean;
   /** Called for errors that indicate a bug. The coordinator sees only a failed call. */
   readonly onUnexpected: (error: unknown) => void;
 }
@@ -82,6 +84,10 @@ export class LocalReplica implements ReplicaClient {
   ): void {
     if (placedBy !== this.#deps.layout.serving) {
       done(wrongLayout);
+      return;
+    }
+    if (this.#deps.isSyncing(recordKey)) {
+      done({ kind: 'failed', reason: 'syncing' });
       return;
     }
     let response: ReplicaReadResponse;

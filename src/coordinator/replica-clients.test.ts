@@ -26,6 +26,7 @@ function localOf(records: Partial<LocalRecords>) {
   const replica = new LocalReplica(nodeId('a'), {
     records: all,
     layout: { serving: 1 },
+    isSyncing: () => false,
     timers: env.timers,
     onUnexpected: (error) => unexpected.push(error),
   });

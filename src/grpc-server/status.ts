@@ -129,6 +129,7 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   'not-synced': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   refused: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   outdated: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+  syncing: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   'wrong-layout': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
 };
 

@@ -62,7 +62,8 @@ function readMembership(metrics: ClusterMetrics, { peers }: NodeParts): void {
   });
 }
 
-function readRepair(metrics: ClusterMetrics, { store, trees, antiEntropy, env }: NodeParts): void {
+function readRepair(metrics: ClusterMetrics, { store, trees, antiEntropy, regionLag, env }: NodeParts): void {
+  metrics.regionLagSeconds.readWith(() => regionLag.lags().map(({ from, lagMs }) => [from, lagMs / 1000]));
   metrics.hintsKept.readWith(() => store.hints.kept);
   metrics.hintsOldestSeconds.readWith(async () =>
     [...(await hintAgesMs({ store, env }))].map(([target, ms]) => [target, ms / 1000]),

@@ -59,7 +59,7 @@ export class MemberHealthSource implements HealthSource {
   async #own(asked: readonly string[]): Promise<MemberHealth> {
     const disk = await this.#disk.read();
     const { env, metrics, hotSpots, startedAtMicros } = this.#parts;
-    const { gauges, alarms } = this.#snapshot();
+    const { gauges, alarms, regionStatus } = this.#snapshot();
     const nowMs = env.clock.monotonicMs();
     return {
       nodeId: this.#config.node,
@@ -75,6 +75,7 @@ export class MemberHealthSource implements HealthSource {
         count,
       })),
       hotSpots: hotSpotsResponse(hotSpots, { limit: 0 }, nowMs),
+      regionStatus,
       ...disk,
     };
   }

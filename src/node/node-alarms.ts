@@ -5,6 +5,7 @@ import type { Config } from '../config/config.ts';
 import { type Alarm, sentenceOf } from '../core/alarm.ts';
 import type { NodeId } from '../core/identity.ts';
 import { membershipAlarms } from './membership-alarms.ts';
+import { regionAlarms } from './region-status.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 /** An alarm is raised when hints use more than this fraction of their limit. */
@@ -29,17 +30,25 @@ export function alarmsOf(
     ...(parts.security?.certificates.alarms ?? []),
     ...(parts.access.jwt?.keys.alarms ?? []),
     ...exchangeAlarms(parts, config),
+    ...regionAlarms(parts, config),
     ...membershipAlarms(parts),
   ];
 }
 
-function unreadyAlarm({ store }: NodeParts, summary: string): Alarm {
+function unreadyAlarm({ store, emptyStore }: NodeParts, summary: string): Alarm {
   const alarm = { summary, problem: sentenceOf(summary) };
   if (store.failure !== undefined) {
     return {
       ...alarm,
       remedy:
         "Check the node's log. Free some space if the disk is full, or else start the node with an empty data directory on a working disk.",
+    };
+  }
+  if (summary === emptyStore.unreadyReason) {
+    return {
+      ...alarm,
+      remedy:
+        'Start those nodes or restore the network to them. Until the store has synced, it rejects reads of multi-region buckets. To serve reads in a new cluster before all regions have started, disable anti_entropy.sync_empty_store.',
     };
   }
   // `unreadyReason` starts with a number only if partitions lack a quorum.

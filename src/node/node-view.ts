@@ -12,6 +12,7 @@ import type { Metrics } from '../observe/metrics.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';
 import { alarmsOf } from './node-alarms.ts';
+import { regionStatusOf } from './region-status.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
@@ -111,6 +112,7 @@ export function snapshotOf(
       partitions_led: parts.leaders.count,
     },
     alarms: alarmsOf(parts, config, unreadyReason, (node) => viewOfNode(parts, config, node)),
+    regionStatus: regionStatusOf(parts, () => unreadyReason === undefined),
   };
 }
 

@@ -134,9 +134,9 @@ export class Node {
   /** The reason that this node can't serve requests, or `undefined` if it's ready. */
   get unreadyReason(): string | undefined {
     if (this.#stopped !== undefined) return 'the node is shutting down';
-    const { store, layout, peers } = this.#parts;
+    const { store, layout, peers, emptyStore } = this.#parts;
     if (this.#server === undefined) return 'the node is waiting for a response from its peers';
-    return unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) });
+    return unreadyReason({ store, layout, isUp: (node) => peers.isUp(node) }) ?? emptyStore.unreadyReason;
   }
 
   /** The gauges and alarms that the diagnostic service shows. */
@@ -179,7 +179,13 @@ export class Node {
       {
         env,
         admission: this.#parts.admission,
-        services: wireServices(this.#parts, this.config, () => this.snapshot, this.#health),
+        services: wireServices(
+          this.#parts,
+          this.config,
+          () => this.snapshot,
+          this.#health,
+          () => this.unreadyReason === undefined,
+        ),
         descriptors,
         gate: this.#parts.security?.clients,
         access: this.#parts.access.control,

@@ -30,6 +30,8 @@ export class ServiceRunner {
       parts.changePart,
       parts.droppedBuckets,
       parts.storeRebuild,
+      parts.storeSync,
+      parts.barrierSteps,
       { stop: () => parts.operations.stop() },
     ];
   }

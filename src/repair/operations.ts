@@ -42,9 +42,14 @@ export interface OperationRun {
   readonly report: (progress: number, detail: string, counters: Readonly<Record<string, number>>) => void;
 }
 
+/** An expected failure of an operation. Its message is for the operator, and it isn't logged as a bug. */
+export class OperationFailedError extends Error {
+  override readonly name = 'OperationFailedError';
+}
+
 export type Started =
   | { readonly kind: 'started'; readonly operation: OperationView }
-  /** An operation of this kind is already running. */
+  /** No more operations of this kind may run. `running` is the oldest one. */
   | { readonly kind: 'busy'; readonly running: OperationView };
 
 interface Operation {
@@ -75,16 +80,18 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     return this.#stopped;
   }
 
-  /** Starts `work`, unless another operation of its kind is running. The operation fails if `work` rejects. */
+  /** Starts `work`, unless `runningMax` operations of its kind are running. The operation fails if `work` rejects. */
   start(
     kind: string,
     work: (run: OperationRun) => Promise<void>,
     scope: OperationScope = everything,
+    runningMax = 1,
   ): Started {
-    const running = [...this.#operations.values()].find(
+    const [running, ...others] = [...this.#operations.values()].filter(
       ({ view }) => view.kind === kind && view.state === 'running',
     );
-    if (running !== undefined) return { kind: 'busy', running: running.view };
+    if (running !== undefined && others.length + 1 >= runningMax)
+      return { kind: 'busy', running: running.view };
     const id = `${kind}-${++this.#count}`;
     const operation: Operation = {
       view: {
@@ -147,7 +154,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     } catch (cause) {
       state = 'failed';
       error = cause instanceof Error ? cause.message : String(cause);
-      this.#onError(cause);
+      if (!(cause instanceof OperationFailedError)) this.#onError(cause);
     }
     operation.view = {
       ...operation.view,

@@ -63,6 +63,8 @@ export function pageCalls(pages: PartitionPages, layout: Pick<ClusterLayout, 'se
         withDeleted,
         recordsMax: Math.max(1, recordsMax),
       };
+      if (pages.isSyncing(request.ownerClass))
+        return replicaError(ReplicaError_Kind.KIND_SYNCING, 'the store started empty and is still syncing');
       let read: readonly PartitionPage[];
       try {
         read = await pages.read(request, deadlineMs);
@@ -106,6 +108,7 @@ export class OwnPages implements PagesClient {
 
   async read(request: PagesRequest, placedBy: number): Promise<PagesResponse> {
     if (placedBy !== this.#layout.serving) return failed('wrong-layout');
+    if (this.#pages.isSyncing(request.ownerClass)) return failed('syncing');
     try {
       const pages = await this.#pages.read(request);
       // If the cluster map has changed, this node may have dropped the partitions before the read.
@@ -174,6 +177,8 @@ function reasonOf(kind: ReplicaError_Kind): ReplicaFailureReason {
       return 'overloaded';
     case ReplicaError_Kind.KIND_EXPIRED:
       return 'timed-out';
+    case ReplicaError_Kind.KIND_SYNCING:
+      return 'syncing';
     case ReplicaError_Kind.KIND_STORAGE_FAILED:
       return 'storage-failed';
     default:

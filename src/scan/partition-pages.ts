@@ -76,6 +76,8 @@ export interface PartitionPagesDependencies {
   /** Returns the partition's Merkle root, or `undefined` if the tree may not match the disk. */
   readonly hashOf: (ownerClass: OwnerClass, partition: PartitionId) => string | undefined;
   readonly throttle: Throttle;
+  /** Whether the store started empty and may not serve reads of the class yet. */
+  readonly isSyncing: (ownerClass: OwnerClass) => boolean;
 }
 
 /** The maximum number of records across all pages of one request. */
@@ -117,6 +119,11 @@ export class PartitionPages {
 
   constructor(dependencies: PartitionPagesDependencies) {
     this.#deps = dependencies;
+  }
+
+  /** If this is true, the class must not be read. */
+  isSyncing(ownerClass: OwnerClass): boolean {
+    return this.#deps.isSyncing(ownerClass);
   }
 
   /**

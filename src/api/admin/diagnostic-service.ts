@@ -25,6 +25,7 @@ import {
   type MeasureDivergenceResponse,
   type ReplicaView as WireView,
 } from '../../gen/kindred/v1/diagnostic.ts';
+import type { RegionStatus } from '../../gen/kindred/v1/topology.ts';
 import { type ItemStatus, Value, type Version as WireVersion } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import { type Call, type Service, service } from '../../grpc-server/service.ts';
@@ -39,6 +40,8 @@ import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topo
 export interface NodeSnapshot {
   readonly gauges: Readonly<Record<string, number>>;
   readonly alarms: readonly Alarm[];
+  /** Set only in a cluster with regions. */
+  readonly regionStatus?: RegionStatus | undefined;
 }
 
 export interface DiagnosticDependencies {
@@ -112,9 +115,14 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         return hotSpotsResponse(hotSpots, request, env.clock.monotonicMs());
       },
       async getNodeStatus() {
-        const { gauges, alarms } = snapshot();
+        const { gauges, alarms, regionStatus } = snapshot();
         const summaries = alarms.map(({ summary }) => summary);
-        return { node: nodeMessage(self, topology, false), gauges: wholeGauges(gauges), alarms: summaries };
+        return {
+          node: nodeMessage(self, topology, false),
+          gauges: wholeGauges(gauges),
+          alarms: summaries,
+          regionStatus,
+        };
       },
       async getClusterHealth(request: GetClusterHealthRequest, call: Call) {
         return await clusterHealth(

@@ -26,6 +26,7 @@ import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 import { Admission } from '../../grpc-server/admission.ts';
 import { type ClientServer, startServer } from '../../grpc-server/server.ts';
 import { Operations } from '../../repair/operations.ts';
+import type { BarrierDependencies } from '../../repair/regions/barrier.ts';
 import { operationService } from './operation-service.ts';
 
 let server: ClientServer;
@@ -57,6 +58,8 @@ beforeAll(async () => {
     repair: { env, antiEntropy, throttle: unthrottled },
     buckets: new Map([['carts', { ...testBucket, name: 'carts' }]]),
     ownerClassOf: () => 3,
+    // The cluster has no regions, so every barrier is rejected before it starts.
+    barrier: { layout: { members: [] } } as unknown as BarrierDependencies,
     deletions: {
       node: keys.keyValue.node,
       operations: keys.keyValue.operations,
@@ -189,4 +192,9 @@ test('deleting a whole bucket requires whole_bucket', async () => {
   const rejected = await failureOf((options: CallOptions) => client.startDelete({ range: {} }, options));
   expect(rejected).toMatchObject({ code: 3, detail: { field: 'whole_bucket' } });
   expect(await deleted({ range: {}, wholeBucket: true, dryRun: true })).toMatchObject({ bucket: 'default' });
+});
+
+test('a barrier is rejected in a cluster without regions', async () => {
+  const failure = await failureOf((options) => client.startBarrier({ region: 'us' }, options));
+  expect(failure.details).toContain('unknown region "us"; the cluster has no regions');
 });

@@ -1,8 +1,8 @@
-/** OperationService: starts, monitors and cancels long-running repairs and range deletions. */
+/** OperationService: starts, monitors and cancels long-running repairs, range deletions and barriers. */
 
 import { status } from '@grpc/grpc-js';
 import { onBucketOrAll, onCluster, type Permission, rangeTarget } from '../../core/access/permission.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { sleep } from '../../env/async.ts';
@@ -11,6 +11,7 @@ import {
   type LongRunning,
   LongRunning_State,
   OperationServiceDefinition,
+  type StartBarrierRequest,
   type StartDeleteRequest,
   type StartRepairRequest,
 } from '../../gen/kindred/v1/operation.ts';
@@ -24,6 +25,7 @@ import type {
   OperationView,
   Started,
 } from '../../repair/operations.ts';
+import { type BarrierDependencies, barrierProblem, runBarrier } from '../../repair/regions/barrier.ts';
 import { type RepairDependencies, runRepair } from '../../repair/repair-operation.ts';
 import { namedBucket } from '../key-value/named-key.ts';
 import { type DeleteRangeDependencies, deleteRange, deleteRangeOf } from '../scan/delete-range.ts';
@@ -33,6 +35,7 @@ export interface OperationServiceDependencies {
   readonly env: Env;
   readonly operations: Operations;
   readonly repair: RepairDependencies;
+  readonly barrier: BarrierDependencies;
   readonly buckets: ReadonlyMap<string, Bucket>;
   /** Returns the owner class that anti-entropy uses for the bucket. See core/layout/owner-class.ts. */
   readonly ownerClassOf: (bucket: string) => number | undefined;
@@ -47,6 +50,11 @@ const deletePermission: Permission<StartDeleteRequest> = {
 
 /** The interval at which a watch polls for progress. */
 const watchMs = 200;
+
+/** A barrier covers only the writes before its own start, so a caller can't simply follow one that is already running. */
+const barriersMax = 8;
+const barrierMsDefault = 600_000;
+const barrierMsMax = 86_400_000;
 
 const states: Readonly<Record<OperationState, LongRunning_State>> = {
   running: LongRunning_State.STATE_RUNNING,
@@ -76,8 +84,8 @@ export function operationService(dependencies: OperationServiceDependencies): Se
       async startDelete(request) {
         return { operation: operationMessage(startDelete(dependencies, request), self) };
       },
-      async startBarrier() {
-        throw new OperationError({ kind: 'draining' });
+      async startBarrier(request) {
+        return { operation: operationMessage(startBarrier(dependencies, request), self) };
       },
       async getOperation({ id }) {
         return { operation: operationMessage(found(id), self) };
@@ -136,6 +144,26 @@ function startDelete(
   const scope = { dryRun: range.dryRun, bucket: range.bucket.name, visibleTo };
   const started = operations.start('delete', (run) => deleteRange(deletions, range, run), scope);
   return begun(started, ({ bucket }) => `a range deletion in bucket "${bucket}"`);
+}
+
+function startBarrier(
+  { operations, barrier }: OperationServiceDependencies,
+  { region, withoutNodeIds, timeout }: StartBarrierRequest,
+): OperationView {
+  const timeoutMs = timeout === undefined ? barrierMsDefault : timeout.seconds * 1_000 + timeout.nanos / 1e6;
+  if (!(timeoutMs > 0 && timeoutMs <= barrierMsMax))
+    throw invalid('timeout', 'must be greater than zero and at most 24 hours');
+  const request = { region, without: [...new Set(withoutNodeIds)], timeoutMs };
+  const wrong = barrierProblem(barrier.layout, request);
+  if (wrong !== undefined) throw invalid(wrong.field, wrong.problem);
+  if (operations.isStopped) throw new OperationError({ kind: 'draining' });
+  const scope = {
+    dryRun: false,
+    bucket: undefined,
+    visibleTo: { verb: 'operate', target: { kind: 'cluster' } },
+  } as const;
+  const started = operations.start('barrier', (run) => runBarrier(barrier, request, run), scope, barriersMax);
+  return begun(started, () => `the maximum of ${barriersMax} barriers`);
 }
 
 /** Returns the operation that was started. Throws OperationError if another operation of the same kind is running. */

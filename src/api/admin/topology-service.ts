@@ -21,6 +21,7 @@ import {
   type GetPlacementResponse,
   type Node,
   NodeState,
+  type RegionStatus,
   type Topology,
   TopologyServiceDefinition,
   type WatchTopologyResponse,
@@ -81,13 +82,18 @@ export function nodeStateMessage(state: NodeView['state']): NodeState {
   return states[state];
 }
 
-export function topologyService(dependencies: TopologyDependencies, limits: KeyLimits): Service {
+/** `regionStatus` returns `undefined` if the cluster has no regions. */
+export function topologyService(
+  dependencies: TopologyDependencies & { readonly regionStatus?: () => RegionStatus | undefined },
+  limits: KeyLimits,
+): Service {
   const { buckets, hash64, placementFor, viewOf } = dependencies;
   return service(
     TopologyServiceDefinition,
     {
       async getTopology({ includeTokens }) {
-        return { topology: topologyMessage(dependencies, includeTokens) };
+        const regionStatus = dependencies.regionStatus?.();
+        return { topology: topologyMessage(dependencies, includeTokens), regionStatus };
       },
       watchTopology: ({ includeTokens }, call) => watchTopology(dependencies, includeTokens, call),
       async locate({ key }) {
@@ -184,8 +190,9 @@ async function watchTopology(
       changed = false;
       const topology = topologyMessage(dependencies, includeTokens);
       // Compare without phi and the heartbeat age, because they change constantly.
-      const now = topology.nodes.map(({ id, address, peerAddress, state, incarnation, version }) =>
-        [id, address, peerAddress, state, incarnation, version].join(' '),
+      const now = topology.nodes.map(
+        ({ id, address, peerAddress, datacenter, state, incarnation, version }) =>
+          [id, address, peerAddress, datacenter, state, incarnation, version].join(' '),
       );
       if (now.join() === shown) continue;
       shown = now.join();

@@ -88,6 +88,9 @@ class ScriptedNode {
         }
         return { operation: this.running };
       },
+      startBarrier: () => {
+        throw new Error('not used in this test');
+      },
       startDelete: () => {
         throw new Error('not used in this test');
       },

@@ -2,8 +2,8 @@
  * Descends the Merkle trees of two replicas to find the leaves that differ (Merkle 1979; Dynamo, DeCandia et al., SOSP 2007,
  * section 4.7). The caller does the I/O: it supplies the hashes from both sides and learns which to fetch next.
  *
- * Invariants (test/property/exchange.test.ts): the walk reports exactly the differing leaves, once each, in ascending order.
- * Equal trees cost one request. A request has at most `parentsMax` parents, and memory is bounded by the number of partitions, not
+ * Invariants (test/property/exchange.test.ts): the walk reports exactly the differing leaves, once each, in ascending order unless
+ * the peer is distant. Equal trees cost one request. A request has at most `parentsMax` parents, and memory is bounded by the number of partitions, not
  * keys. The walk is depth first, so repairs start before it ends.
  */
 
@@ -33,11 +33,23 @@ export type ExchangeStep =
 /** The maximum number of parent nodes per request. Each has up to 64 children, so a response is at most 32 KiB. */
 export const parentsMax = 64;
 
+/** How to walk the trees of a distant peer. */
+export interface DistantWalk {
+  /** Replaces `parentsMax`, because round trips cost more than large responses. */
+  readonly parentsMax: number;
+  /**
+   * Returns a random number in [0, 1). Partitions are visited in random order. After an outage, many exchanges start at once, and in
+   * ascending order all of them would transfer the same keys at the same time.
+   */
+  readonly random: () => number;
+}
+
 type Ask = Extract<ExchangeStep, { kind: 'ask' }>;
 
 /** One tree walk. Call `next` repeatedly, and call `told` once after each `ask` step. */
 export class Exchange {
   readonly #shape: TreeShape;
+  readonly #distant: DistantWalk | undefined;
   /** The differing tree nodes whose children haven't been requested yet, in ascending order. */
   readonly #differing: { groups: number[]; partitions: number[] } = { groups: [], partitions: [] };
   readonly #found: Extract<ExchangeStep, { kind: 'differ' }>[] = [];
@@ -45,10 +57,11 @@ export class Exchange {
   #begun: 'no' | 'root' | 'groups' | 'descending' = 'no';
   #settled = 0;
 
-  constructor(shape: TreeShape) {
+  constructor(shape: TreeShape, distant?: DistantWalk) {
     assert(shape.partitions >= 1, 'an exchange needs at least one shared partition');
     assert(shape.groupSize >= 1 && shape.leaves >= 1, 'a tree node must have children');
     this.#shape = shape;
+    this.#distant = distant;
   }
 
   /** The fraction of shared partitions that the walk has finished with, whether they were equal or not. */
@@ -65,7 +78,7 @@ export class Exchange {
     const { groups, partitions } = this.#differing;
     // Depth first: resolve known differences before searching for more.
     if (partitions.length > 0) {
-      return this.#ask({ kind: 'ask', level: 3, parents: partitions.splice(0, parentsMax) });
+      return this.#ask({ kind: 'ask', level: 3, parents: this.#take(partitions) });
     }
     if (groups.length > 0) return this.#ask({ kind: 'ask', level: 2, parents: groups.splice(0, parentsMax) });
     return { kind: 'done' };
@@ -91,6 +104,17 @@ export class Exchange {
       this.#learn(asked.level, first, count, differing);
     }
     return true;
+  }
+
+  /** Removes the partitions for the next request from the list, and returns them in ascending order. */
+  #take(partitions: number[]): readonly number[] {
+    if (this.#distant === undefined) return partitions.splice(0, parentsMax);
+    const { parentsMax: most, random } = this.#distant;
+    if (partitions.length <= most) return partitions.splice(0);
+    const taken = Array.from({ length: most }, () =>
+      partitions.splice(Math.floor(random() * partitions.length), 1),
+    );
+    return taken.flat().sort((a, b) => a - b);
   }
 
   #ask(query: Ask): Ask {
@@ -143,6 +167,21 @@ export class Exchange {
       }
     }
   }
+}
+
+/**
+ * Returns `later`, except that hashes are taken from `earlier` where those equal `theirs`. Both are this node's hashes from after the
+ * exchange began, so a match with either proves that the nodes hold what they held at the start. Across a long link, the peer's
+ * hashes lack this node's latest writes, and `earlier` lacks the peer's, so checking both hides most writes that are in flight.
+ */
+export function closestHashes(earlier: Uint8Array, later: Uint8Array, theirs: Uint8Array): Uint8Array {
+  if (earlier.length !== later.length || later.length !== theirs.length) return later;
+  const closest = later.slice();
+  for (let offset = 0; offset < later.length; offset += treeHashBytes) {
+    if (sameHash(earlier, theirs, offset))
+      closest.set(earlier.subarray(offset, offset + treeHashBytes), offset);
+  }
+  return closest;
 }
 
 function sameHash(a: Uint8Array, b: Uint8Array, offset: number): boolean {

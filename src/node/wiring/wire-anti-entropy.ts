@@ -8,18 +8,21 @@ import { type ExchangeCallsDependencies, exchangeCalls } from '../../repair/anti
 import { HistoryTransfer } from '../../repair/anti-entropy/history-transfer.ts';
 import { sampledRecords } from '../../repair/anti-entropy/sampled-records.ts';
 import { Operations } from '../../repair/operations.ts';
+import type { HintBacklog } from '../../repair/regions/hint-backlog.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { Foundation } from '../foundation.ts';
+import { type RegionParts, wireRegionExchanges, wireRegions } from './wire-regions.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
-export interface AntiEntropyParts {
+export interface AntiEntropyParts extends RegionParts {
+  readonly backlog: HintBacklog;
   readonly antiEntropy: AntiEntropy;
   readonly operations: Operations;
   readonly sampledStore: SampledStore;
   readonly storeCatchUp: StoreCatchUp;
 }
 
-type Services = { readonly replica: ReplicaParts; readonly peers: Peers };
+type Services = { readonly replica: ReplicaParts; readonly peers: Peers; readonly startedAtMicros: number };
 
 /** The handlers for anti-entropy exchanges that other nodes initiate. */
 export function antiEntropyCalls(
@@ -33,7 +36,7 @@ export function antiEntropyCalls(
 
 export function wireAntiEntropy(
   foundation: Foundation,
-  wiring: Pick<AntiEntropyDependencies, 'storeRebuild' | 'coordinator' | 'onEqual'> & Services,
+  wiring: Pick<AntiEntropyDependencies, 'storeRebuild' | 'coordinator' | 'onEqual' | 'passOn'> & Services,
   config: Config,
 ): AntiEntropyParts {
   const { env, log, layout, background } = foundation;
@@ -53,13 +56,15 @@ export function wireAntiEntropy(
   });
   const local = { records, trees, closing, tombstones: gc.policy, history: historyOf(layout, replica) };
   const progress = { exchanges: gc.exchanges, running: store.identity.running, storeCatchUp };
+  const regions = wireRegionExchanges(foundation, replica, peers);
   const antiEntropy: AntiEntropy = new AntiEntropy(
-    { ...foundation, ...wiring, ...local, ...progress, throttle: background.throttle('comparison') },
+    { ...foundation, ...wiring, ...local, ...progress, regions, throttle: background.throttle('comparison') },
     config.antiEntropy,
   );
   const operations = new Operations(env, logFailure(log, 'a long-running operation'));
   const sampledStore = sampledRecords(layout, store.records, gc.policy);
-  return { antiEntropy, operations, sampledStore, storeCatchUp };
+  const regionParts = wireRegions(foundation, { ...replica, ...wiring, antiEntropy });
+  return { antiEntropy, operations, sampledStore, storeCatchUp, backlog: regions.backlog, ...regionParts };
 }
 
 function historyOf(layout: ClusterLayout, { store, gc, acceptor }: ReplicaParts): HistoryTransfer {

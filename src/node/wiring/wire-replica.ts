@@ -21,9 +21,10 @@ import type { Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { identityOf } from '../open-store.ts';
 import { closeWhenRead, wireEpochClosing } from './wire-epoch-closing.ts';
+import { type RegionState, wireRegionState } from './wire-regions.ts';
 import { type TombstoneTracking, trackTombstones } from './wire-tombstones.ts';
 
-export interface ReplicaParts {
+export interface ReplicaParts extends RegionState {
   readonly store: DataStore;
   readonly clock: HybridClock;
   readonly identity: Identity;
@@ -150,6 +151,8 @@ export async function wireReplica(
     isCollectable: (place, record) => gc.policy.isCollectable(place, record),
     isHintOutdated: gc.isHintOutdated,
   });
+  const tracking = { trees, gc, lateWrites, closing, storedBytes, followers };
+  const regions = wireRegionState(foundation, store, config);
   return {
     store,
     clock,
@@ -158,13 +161,9 @@ export async function wireReplica(
     acceptor,
     records,
     recordCache,
-    trees,
-    gc,
-    lateWrites,
-    closing,
-    storedBytes,
+    ...tracking,
     ...formats,
-    followers,
+    ...regions,
   };
 }
 

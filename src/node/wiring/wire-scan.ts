@@ -26,6 +26,7 @@ export function wireScan(
     blocks: (listed, range, expected) => store.records.blocksWithin(listed, range, expected),
     hashOf: (ownerClass, partition) => storedTreeHash(replica.replica, trees, ownerClass, partition),
     throttle: background.throttle('scan'),
+    isSyncing: (ownerClass) => replica.emptyStore.rejects(ownerClass),
   });
   const scanned = { voters: new VotingOwners(layout), store: store.identity.replicaId, pages };
   const scanBucket = bucketScan({ ...scanned, env, layout, peers, throttle: background.throttle('scan') });

@@ -12,6 +12,7 @@ import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Service } from '../../grpc-server/service.ts';
 import { addressesOfNode, viewOfNode } from '../node-view.ts';
+import { regionStatusOf } from '../region-status.ts';
 import type { NodeParts } from './wiring.ts';
 
 /** Builds the gRPC services of the client port. */
@@ -20,6 +21,7 @@ export function wireServices(
   config: Config,
   snapshot: () => NodeSnapshot,
   health: HealthSource,
+  isReady: () => boolean,
 ): readonly Service[] {
   const { env, coordinator, layout, keyValue } = parts;
   const { buckets, hash64, placementFor } = layout;
@@ -41,7 +43,7 @@ export function wireServices(
   const services = [
     keyValue.service,
     parts.watches,
-    topologyService(topology, config.limits),
+    topologyService({ ...topology, regionStatus: () => regionStatusOf(parts, isReady) }, config.limits),
     diagnosticService(
       {
         self: config.node,
@@ -65,6 +67,7 @@ export function wireServices(
       env,
       operations,
       repair: { env, antiEntropy, throttle: background.throttle('comparison') },
+      barrier: { env, layout, peers: parts.peers, steps: parts.barrierSteps },
       buckets,
       ownerClassOf: layout.ownerClassOf,
       deletions: {

@@ -75,7 +75,10 @@ export function wireWatches(
   const follow = { ...shared, peers, settled, shares, shown, records: replica.store.records };
   const watch: WatchDependencies = {
     ...shared,
-    ask: (node, query) => askReplica(follow, node, query),
+    ask: (node, query) =>
+      node === shared.self && replica.emptyStore.rejectsKey(query.from)
+        ? Promise.resolve({ kind: 'unanswered' })
+        : askReplica(follow, node, query),
     onGap: () => metrics.watchGaps.add(),
   };
   const watchTokens = new StreamTokens(watchTokenForm, new TextEncoder().encode(cluster.id), digest64, crc32);

@@ -22,6 +22,7 @@ import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import { tracedHandlers } from '../../peer-link/traced-calls.ts';
 import { rangeCalls } from '../../reconfiguration/rebalance/range-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
+import { withRegionCalls } from '../../repair/regions/region-calls.ts';
 import { replicaCalls } from '../../replica/placed-records.ts';
 import type { PlacedKey } from '../../replica/replica.ts';
 import type { ChangeFeed } from '../../watch/change-feed.ts';
@@ -89,13 +90,7 @@ export async function wireNode(
     onNewerMap: (node, address) => changing?.reconfiguration.fetcher.learnFrom(node, address),
     onJoining: (stream) => changing?.waitingNodes.accept(stream),
   });
-  const onUnexpected = (error: unknown): void => log.error({ error }, 'a replica call failed unexpectedly');
-  const local = new LocalReplica(layout.self.id, {
-    records: replica.records,
-    layout,
-    timers: env.timers,
-    onUnexpected,
-  });
+  const local = localReplicaOf(foundation, replica);
   const hints = keepHints(foundation, replica, peers, config);
   const coordinator = wireCoordinator(
     foundation,
@@ -105,9 +100,11 @@ export async function wireNode(
   const relay = wireRelay(foundation, replica, { peers, hints: hints.writes, coordinator });
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
+  const opened = { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() };
+  replica.emptyStore.open(opened);
   const storeRebuild = new StoreRebuild(
     { env, log, layout, copyPartitions, comparing: () => antiEntropy },
-    { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() },
+    opened,
   );
   const paxos = wireLinearizable(
     foundation,
@@ -122,18 +119,11 @@ export async function wireNode(
         : coordinator.repairLater(bucket, recordKey),
   };
   const changes = wireChangeFeed(foundation, replica, config);
-  const { onEqual } = changes;
-  const comparing = { replica, peers, storeRebuild, coordinator: repairs, onEqual };
+  const hooks = { coordinator: repairs, onEqual: changes.onEqual, passOn: relay.passOn };
+  const comparing = { replica, peers, storeRebuild, startedAtMicros, ...hooks };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const isLevel = (): boolean => antiEntropy.storeCatchUp.isLevel;
-  const rebalancing = {
-    replica,
-    peers,
-    antiEntropy: antiEntropy.antiEntropy,
-    copyPartitions,
-    replay,
-    isLevel,
-  };
+  const rebalancing = { ...antiEntropy, replica, peers, copyPartitions, replay, isLevel };
   changing = wireReconfiguration(foundation, rebalancing, config);
   const reportIncident = incidentsOf(foundation);
   const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
@@ -148,7 +138,7 @@ export async function wireNode(
     { ...services, peers, changes, antiEntropy: antiEntropy.antiEntropy },
     config,
   );
-  const peerCalls: PeerCallHandlers = {
+  const peerCalls = {
     ...watchCalls,
     ...relay.calls(replicaCalls(replica.records)),
     ...hints.calls,
@@ -176,9 +166,26 @@ export async function wireNode(
     hotSpots,
     watches,
     changeFeed: changes.feed,
-    peerCalls: tracedHandlers(peerCalls, env.clock, foundation.tracer),
+    peerCalls: tracedHandlers(
+      withRegionCalls(peerCalls, { ...replica, ...antiEntropy }),
+      env.clock,
+      foundation.tracer,
+    ),
     reportIncident,
   };
+}
+
+function localReplicaOf(
+  { env, log, layout }: Foundation,
+  { records, emptyStore }: ReplicaParts,
+): LocalReplica {
+  return new LocalReplica(layout.self.id, {
+    records,
+    layout,
+    timers: env.timers,
+    onUnexpected: (error) => log.error({ error }, 'a replica call failed unexpectedly'),
+    isSyncing: emptyStore.rejectsKey,
+  });
 }
 
 /** Returns a function that logs an unexpected request error and returns an incident ID for the client. */

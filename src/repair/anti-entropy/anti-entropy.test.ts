@@ -72,6 +72,7 @@ async function cluster(env: Env = systemEnv()): Promise<Cluster> {
           closing: { waitsFor: () => true, compared: () => {} },
           exchanges: { told: () => {} },
           storeCatchUp: { compared: () => {} },
+          regions: { backlog: { isReplayingTo: () => false }, flush: async () => {}, onProof: () => {} },
           running: { now: () => startMs },
           throttle: unthrottled,
           onEqual: (one) => ended.push(one),

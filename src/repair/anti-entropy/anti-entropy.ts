@@ -4,15 +4,15 @@
  * and read repair miss.
  *
  * This file schedules the exchanges, and exchange-run.ts runs them. Each peer is due about every `intervalMs`, and soon after it
- * comes back up. Exchanges run one at a time, most overdue peer first, so that no peer starves.
+ * comes back up. Each queue (exchange-queues.ts) runs one exchange at a time, most overdue peer first, so that no peer starves.
  */
 
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
+import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { StoreProcess } from '../../core/membership/store-process.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { ReportedStore } from '../../core/repair/complete-history.ts';
-import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
@@ -22,6 +22,7 @@ import type { EpochClosing } from '../epoch-closing.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 import type { ExchangeLog } from './exchange-log.ts';
 import type { PeerPlace } from './exchange-peer.ts';
+import { type ExchangeQueue, ExchangeQueues } from './exchange-queues.ts';
 import {
   type ExchangeCounts,
   type ExchangeOutcome,
@@ -46,6 +47,15 @@ export interface EndedExchange {
   readonly place: PeerPlace | undefined;
 }
 
+/** What a cluster with regions adds to the exchanges. */
+export interface RegionExchanges {
+  readonly backlog: { isReplayingTo(peer: NodeId): boolean };
+  /** Flushes this node's store. */
+  flush(): Promise<void>;
+  /** Reports that this node durably holds everything in the class that the peer held at the monotonic time `startedMs`. */
+  onProof(peer: NodeId, ownerClass: OwnerClass, startedMs: number, isPeerSyncing: boolean): void;
+}
+
 export interface AntiEntropyDependencies extends ExchangeRunDependencies {
   readonly log: Logger;
   readonly metrics: { readonly cluster: Pick<Metrics['cluster'], 'compared'> };
@@ -63,6 +73,7 @@ export interface AntiEntropyDependencies extends ExchangeRunDependencies {
   readonly exchanges: Pick<ExchangeLog, 'told'>;
   readonly storeCatchUp: { compared(peer: NodeId, ownerClass: OwnerClass, mapNumber: number): void };
   readonly running: { now(): number };
+  readonly regions: RegionExchanges;
   /** Called after each scheduled exchange that succeeds. */
   readonly onEqual: (ended: EndedExchange, begunAgoMs: number) => void;
 }
@@ -92,7 +103,8 @@ export interface PeerRound {
 }
 
 /** An exchange that is requested outside the schedule. */
-export interface WantedExchange extends Omit<ExchangeRequest, 'ownerClass' | 'throttle' | 'signal'> {
+export interface WantedExchange
+  extends Omit<ExchangeRequest, 'ownerClass' | 'throttle' | 'signal' | 'isRemote'> {
   readonly replication: OwnerClass;
   /** Defaults to the throttle that scheduled exchanges use. */
   readonly throttle?: Throttle | undefined;
@@ -125,16 +137,19 @@ export class AntiEntropy implements BackgroundService {
   #mapSinceMs = 0;
   #isStarted = false;
   readonly #tasks: TaskGroup;
-  readonly #turn = new Semaphore(1);
-  /** The number of running and queued exchanges. */
-  #underWay = 0;
+  readonly #queues = new ExchangeQueues();
 
   constructor(dependencies: AntiEntropyDependencies, options: AntiEntropyOptions) {
     this.#deps = dependencies;
     this.#options = options;
     this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'anti-entropy'));
     this.#layoutChanged();
-    dependencies.layout.onChange(() => this.#layoutChanged());
+    dependencies.layout.onChange((map, before) => {
+      this.#layoutChanged();
+      // The lag is unproven for partitions whose replicas have changed.
+      if (dependencies.layout.region !== undefined && !hasSameOwners(map, before))
+        for (const { node } of this.#peers) this.compareSoon(node);
+    });
     dependencies.peers.liveness.onChange(({ node, to }) => {
       if (to === 'up') this.compareSoon(nodeId(node));
     });
@@ -148,6 +163,8 @@ export class AntiEntropy implements BackgroundService {
     this.#peers = this.#deps.layout.others.map(
       ({ id: node }) => before.get(node) ?? { node, dueMs, equalAtMs: undefined, lastOutcome: undefined },
     );
+    const added = this.#queues.follow(this.#deps.layout);
+    if (this.#isStarted) for (const queue of added) this.#serve(queue);
   }
 
   /** Schedules each peer at a random point in the first interval, so that nodes that start together don't run in lockstep. */
@@ -155,15 +172,20 @@ export class AntiEntropy implements BackgroundService {
     if (!this.#options.enabled) return;
     this.#isStarted = true;
     for (const peer of this.#peers) peer.dueMs = this.#randomlyMs(1);
+    for (const queue of [this.#queues.local, ...this.#queues.remote]) this.#serve(queue);
+  }
+
+  #serve(queue: ExchangeQueue): void {
     const pollMs = Math.max(pollMsMin, Math.min(pollMsMax, this.#options.intervalMs / 10));
-    this.#tasks.every(pollMs, () => this.#poll());
+    this.#tasks.every(pollMs, () => this.#poll(queue));
   }
 
   /** Stops scheduling exchanges, and resolves once any running exchange has been interrupted. The store can then be closed. */
   async stop(): Promise<void> {
     await this.#tasks.stop();
     // Requested exchanges run outside the task group, so wait for them by queuing behind them.
-    await this.#turn.run(async () => undefined);
+    await this.#queues.local.run(async () => undefined);
+    for (const queue of this.#queues.remote) await queue.run(async () => undefined);
   }
 
   /** Expedites the next exchange with a peer, for example because it was down and missed writes. */
@@ -177,7 +199,7 @@ export class AntiEntropy implements BackgroundService {
 
   /** Queues an exchange regardless of the schedule, and updates `counts` as it runs. Rejects with EngineError. */
   compare(wanted: WantedExchange, counts: ExchangeCounts = noCounts()): Promise<ExchangeOutcome> {
-    return this.#inTurn(() => this.#compare(wanted, counts));
+    return this.#queues.of(wanted.peer).run(() => this.#compare(wanted, counts));
   }
 
   /** Syncs a few keys immediately, even during another exchange. Rejects with EngineError. */
@@ -217,18 +239,20 @@ export class AntiEntropy implements BackgroundService {
     return this.#deps.peers.isUp(peer) && !this.#deps.storeRebuild.isCopying;
   }
 
-  async #poll(): Promise<void> {
+  async #poll(queue: ExchangeQueue): Promise<void> {
     // Requested exchanges take priority.
-    if (this.#underWay > 0) return;
+    if (queue.isBusy) return;
     const nowMs = this.#deps.env.clock.monotonicMs();
     let next: Peer | undefined;
     for (const peer of this.#peers) {
-      if (peer.dueMs > nowMs || !this.#mayCompare(peer.node)) continue;
+      if (peer.dueMs > nowMs || this.#queues.of(peer.node) !== queue || !this.#mayCompare(peer.node))
+        continue;
+      if (this.#deps.regions.backlog.isReplayingTo(peer.node)) continue;
       if (next === undefined || peer.dueMs < next.dueMs) next = peer;
     }
     if (next === undefined) return;
     const peer = next;
-    await this.#inTurn(() => this.#round(peer));
+    await queue.run(() => this.#round(peer));
   }
 
   /** Syncs all data shared with a peer, one replication factor at a time. */
@@ -239,14 +263,16 @@ export class AntiEntropy implements BackgroundService {
     // Reschedule the peer up front, so that if this round throws, the other peers get their turn before this peer is retried.
     peer.dueMs = this.#laterMs(retryPart);
     let worst: ExchangeOutcome['kind'] | undefined;
+    let isPeerSyncing = false;
     for (const replication of layout.classNumbers) {
       if (trees.sharedPartitions(peer.node, replication, 'owned').length === 0) continue;
       const startedAtMs = tombstones.exchangeStart();
-      const outcome = await this.#compare({ peer: peer.node, replication }, noCounts());
+      const outcome = await this.#compare({ peer: peer.node, replication, yieldsToHints: true }, noCounts());
       if (outcome.kind === 'equal' && outcome.mapNumber === layout.version) {
         const { process, storedMark: peerMark, mapNumber, place } = outcome;
         this.#succeeded({ peer: peer.node, replication, startedAtMs, process, peerMark, mapNumber, place });
         store = outcome.store;
+        isPeerSyncing ||= outcome.isPeerSyncing === true;
         worst ??= 'equal';
       } else worst = outcome.kind;
       if (outcome.kind === 'failed' && outcome.why === 'other-map') {
@@ -260,6 +286,8 @@ export class AntiEntropy implements BackgroundService {
     if (worst === undefined && closing.waitsFor(peer.node)) store = await this.#storeOf(peer.node);
     if (store !== undefined && (worst === undefined || worst === 'equal'))
       closing.compared(peer.node, beganAtMs, store);
+    // An exchange with a store that is still syncing doesn't bound the lag, so it's repeated as early as a failed one.
+    if (isPeerSyncing) return;
     if (worst === undefined || worst === 'equal' || worst === 'looked') peer.dueMs = this.#laterMs(1);
   }
 
@@ -287,6 +315,7 @@ export class AntiEntropy implements BackgroundService {
     const request = {
       ...wanted,
       ownerClass: wanted.replication,
+      isRemote: this.#queues.of(wanted.peer) !== this.#queues.local,
       throttle: wanted.throttle ?? this.#deps.throttle,
       signal: wanted.signal ? AbortSignal.any([this.#tasks.signal, wanted.signal]) : this.#tasks.signal,
     };
@@ -294,11 +323,24 @@ export class AntiEntropy implements BackgroundService {
       const outcome = await runExchange(this.#deps, request, counts);
       if (outcome.kind === 'equal' && outcome.left === undefined) this.counters.exchangesEqual++;
       this.#report(wanted, outcome, counts, clock.monotonicMs() - startedMs);
+      if (this.#deps.layout.region !== undefined) await this.#prove(wanted, outcome, startedMs);
       return outcome;
     } finally {
       this.counters.keysCompared += counts.keysCompared;
       this.counters.keysRepaired += counts.keysRepaired;
     }
+  }
+
+  async #prove(wanted: WantedExchange, outcome: ExchangeOutcome, startedMs: number): Promise<void> {
+    const { layout, trees, regions } = this.#deps;
+    const { peer, replication, keys, isTransfer = false, scope = 'owned' } = wanted;
+    if (outcome.kind !== 'equal' || outcome.left !== undefined) return;
+    if (keys !== undefined || isTransfer || scope !== 'owned') return;
+    // The trees include writes that haven't reached the disk yet.
+    await regions.flush();
+    if (outcome.mapNumber !== layout.version || trees.sharedPartitions(peer, replication, scope).length === 0)
+      return;
+    regions.onProof(peer, replication, startedMs, outcome.isPeerSyncing === true);
   }
 
   #report(
@@ -342,15 +384,5 @@ export class AntiEntropy implements BackgroundService {
     // costs an fsync.
     const intervalMs = Math.max(this.#options.intervalMs, this.#peers.length * exchangeMsMin);
     return env.clock.monotonicMs() + part * jitter * intervalMs;
-  }
-
-  /** Runs `work` after all earlier calls have finished. */
-  async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    this.#underWay++;
-    try {
-      return await this.#turn.run(work);
-    } finally {
-      this.#underWay--;
-    }
   }
 }

@@ -16,6 +16,7 @@ import {
   Origin,
   type ReplicaError,
   ReplicaError_Kind,
+  type TreeHashes,
 } from '../../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from '../../peer-link/call-outcome.ts';
 import {
@@ -29,6 +30,7 @@ import {
 import type { PeerLink } from '../../peer-link/peer-link.ts';
 import { type RequestOutcome, typedOutcome } from '../../peer-link/peer-request.ts';
 import type { ComparedScope } from './held-partitions.ts';
+import type { KeyWindow } from './key-window.ts';
 
 export type ExchangeLink = Pick<PeerLink, 'peer' | 'call'>;
 
@@ -62,13 +64,15 @@ export interface ExchangeTraffic {
 
 interface ExchangePeerDependencies {
   readonly env: Env;
-  readonly layout: { readonly version: number };
+  readonly layout: { readonly version: number; readonly region?: string | undefined };
   readonly link: ExchangeLink;
   readonly throttle: Throttle;
   readonly ownerClass: OwnerClass;
   readonly scope: ComparedScope;
   /** Updated after each call. */
   readonly traffic: ExchangeTraffic;
+  /** Receives the size of each call that carries a record. */
+  readonly window: Pick<KeyWindow, 'observe'> | undefined;
 }
 
 const callTimeoutMs = 10_000;
@@ -114,16 +118,16 @@ export class ExchangePeer {
     level: TreeLevel,
     parents: readonly number[],
   ): Promise<
-    | { readonly kind: 'hashes'; readonly hashes: Uint8Array }
+    | ({ readonly kind: 'hashes' } & Pick<TreeHashes, 'hashes' | 'syncing' | 'replaying'>)
     | { readonly kind: 'not-ready' }
     | ExchangeFailure
   > {
     const reply = await this.#ask('readTree', () => ({ ...this.#trees, level, parents: [...parents] }));
     if (reply.kind !== 'reply') return failureOf(reply);
-    const { ready, hashes, log, logPosition = 0 } = reply.value;
+    const { ready, hashes, syncing, replaying, log, logPosition = 0 } = reply.value;
     if (!ready) return { kind: 'not-ready' };
     if (log !== undefined) this.#place = { log, position: logPosition };
-    return { kind: 'hashes', hashes };
+    return { kind: 'hashes', hashes, syncing, replaying };
   }
 
   async listLeaves(
@@ -155,7 +159,8 @@ export class ExchangePeer {
     | ExchangeFailure
   > {
     this.#owed.keys++;
-    const reply = await this.#ask('read', () => ({ key, digestOnly }));
+    const repair = this.#deps.layout.region === undefined ? undefined : true;
+    const reply = await this.#ask('read', () => ({ key, digestOnly, repair }));
     if (reply.kind !== 'reply') return corruptOrFailure(reply);
     const { found, record, digest } = reply.value;
     return found ? { kind: 'found', record, digest } : { kind: 'absent' };
@@ -237,6 +242,7 @@ export class ExchangePeer {
     this.#deps.traffic.calls++;
     this.#deps.traffic.bytesExchanged += bytes;
     this.#owed.bytes += bytes;
+    if (body.$case === 'read' || body.$case === 'merge') this.#deps.window?.observe(bytes);
   }
 }
 

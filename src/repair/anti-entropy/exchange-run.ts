@@ -8,7 +8,7 @@ import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { isSameProcess, type StoreProcess } from '../../core/membership/store-process.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { ReportedStore } from '../../core/repair/complete-history.ts';
-import { Exchange } from '../../core/repair/exchange.ts';
+import { closestHashes, Exchange } from '../../core/repair/exchange.ts';
 import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
 import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
 import { forEachConcurrently, sleep } from '../../env/async.ts';
@@ -30,16 +30,19 @@ import {
   repairKey,
   transferKey,
 } from './key-repair.ts';
+import { KeyWindow } from './key-window.ts';
 import type { ReplicaTrees } from './replica-trees.ts';
 
-export interface ExchangeRunDependencies extends Omit<KeyRepairDependencies, 'peer'> {
+export interface ExchangeRunDependencies extends Omit<KeyRepairDependencies, 'peer' | 'onPulled'> {
   readonly env: Env;
-  readonly layout: Pick<ClusterLayout, 'version' | 'isMember' | 'bucketOf'>;
+  readonly layout: Pick<ClusterLayout, 'version' | 'region' | 'isMember' | 'bucketOf'>;
   readonly trees: Pick<ReplicaTrees, 'ready' | 'sharedPartitions' | 'hashes' | 'leafEntries'>;
   readonly peers: { background(peer: NodeId): ExchangeLink };
   readonly history: Pick<HistoryTransfer, 'take'>;
   /** Repairs a key from all its replicas, because one intact copy is not enough to restore a corrupt record. */
   readonly coordinator: { repairLater(bucket: Bucket, recordKey: Uint8Array): void };
+  /** Sends this node's record to the key's other replicas in this region, so that they don't fetch it across the WAN too. */
+  readonly passOn: (recordKey: Uint8Array) => void;
 }
 
 export interface ExchangeRequest {
@@ -57,6 +60,10 @@ export interface ExchangeRequest {
   readonly isTransfer?: boolean;
   /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
   readonly mayLeaveKeys?: boolean;
+  /** True if the peer is in another region. The exchange then keeps more requests in flight. */
+  readonly isRemote?: boolean;
+  /** If true, the exchange is postponed while the peer is replaying a backlog of hints to this region. */
+  readonly yieldsToHints?: boolean;
   readonly throttle: Throttle;
   /** Aborting this signal stops the exchange before its next step. */
   readonly signal: AbortSignal;
@@ -85,16 +92,21 @@ export type ExchangeOutcome =
       readonly place: PeerPlace | undefined;
       /** The partitions with keys that still differ, if any. See `mayLeaveKeys`. */
       readonly left?: ReadonlySet<PartitionId> | undefined;
+      /** True if the peer's store had started empty and was still syncing when the exchange began. */
+      readonly isPeerSyncing?: boolean | undefined;
     }
   /** The trees were fully compared, but some keys weren't repaired, or the exchange was a dry run or limited to one bucket. */
   | { readonly kind: 'looked' }
-  /** This node or the peer is still building its trees. */
+  /** This node or the peer is still building its trees, or the exchange yielded to the peer's hints. */
   | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
   | { readonly kind: 'stopped' }
   | ExchangeFailure;
 
 /** The number of partitions that are listed and repaired concurrently. */
 const workersMax = 4;
+/** Each partition takes at least three round trips, so a peer in another region needs more workers. */
+const remoteWorkersMax = 64;
+const remoteParentsMax = 256;
 /** The number of keys per partition that are repaired concurrently. They share an fsync on each side. */
 const keysMax = 16;
 const pageKeys = 2_000;
@@ -133,6 +145,9 @@ class ExchangeRun {
   readonly #counts: ExchangeCounts;
   readonly #peer: ExchangePeer;
   readonly #shared: readonly PartitionId[];
+  /** Set only for a peer in another region. */
+  readonly #window: KeyWindow | undefined;
+  #isPeerSyncing: boolean | undefined;
   readonly #workers = new Set<Promise<void>>();
   /** Partitions with keys that could not be repaired. */
   readonly #left = new Set<PartitionId>();
@@ -150,7 +165,9 @@ class ExchangeRun {
     // Reset the traffic counters, because a retry may reuse `counts` and must not report the earlier attempt's traffic again.
     const traffic = Object.assign(counts, { calls: 0, bytesExchanged: 0 });
     const link = peers.background(peer);
-    this.#peer = new ExchangePeer({ env, layout, link, throttle, ownerClass, scope, traffic });
+    const window = request.isRemote === true ? new KeyWindow() : undefined;
+    this.#window = window;
+    this.#peer = new ExchangePeer({ env, layout, link, throttle, ownerClass, scope, traffic, window });
     this.#shared = trees.sharedPartitions(peer, ownerClass, scope);
   }
 
@@ -190,6 +207,7 @@ class ExchangeRun {
         store: { replica, newestEpoch, keepsHints },
         place: this.#peer.place,
         left: this.#left.size === 0 ? undefined : this.#left,
+        isPeerSyncing: this.#isPeerSyncing,
       }
     );
   }
@@ -201,15 +219,14 @@ class ExchangeRun {
   }
 
   async #walk(): Promise<void> {
-    const { trees } = this.#deps;
-    const { peer, ownerClass, scope = 'owned' } = this.#request;
+    const { trees, env } = this.#deps;
+    const { peer, ownerClass, scope = 'owned', isRemote = false, yieldsToHints = false } = this.#request;
     const shared = this.#shared;
     if (shared.length === 0) return;
-    const exchange = new Exchange({
-      partitions: shared.length,
-      groupSize: partitionsPerGroup,
-      leaves: leavesPerPartition,
-    });
+    const exchange = new Exchange(
+      { partitions: shared.length, groupSize: partitionsPerGroup, leaves: leavesPerPartition },
+      isRemote ? { parentsMax: remoteParentsMax, random: () => env.random.fraction() } : undefined,
+    );
     while (!this.#isOver) {
       const step = exchange.next();
       if (step.kind === 'done') return;
@@ -220,14 +237,22 @@ class ExchangeRun {
       const { level } = step;
       // The tree traversal uses indexes into the list of shared partitions, but messages use partition numbers.
       const parents = level === 3 ? step.parents.map((place) => shared[place] as number) : step.parents;
+      const earlier = isRemote ? trees.hashes(peer, ownerClass, scope, level, parents) : undefined;
       const theirs = await this.#peer.readTree(level, parents);
       if (theirs.kind === 'failed') return this.#end(theirs);
-      if (theirs.kind === 'not-ready') return this.#end({ kind: 'not-ready', where: 'there' });
+      if (theirs.kind === 'not-ready' || (yieldsToHints && theirs.replaying === true))
+        return this.#end({ kind: 'not-ready', where: 'there' });
+      this.#isPeerSyncing ??= theirs.syncing;
       // A new map may change which partitions the nodes share.
       if (this.#isOver) return;
       const own = trees.hashes(peer, ownerClass, scope, level, parents);
       if (own === undefined) return this.#end({ kind: 'not-ready', where: 'here' });
-      if (!exchange.told(own, theirs.hashes)) {
+      if (
+        !exchange.told(
+          earlier === undefined ? own : closestHashes(earlier, own, theirs.hashes),
+          theirs.hashes,
+        )
+      ) {
         const message = `expected ${own.length} bytes of hashes, got ${theirs.hashes.length}`;
         return this.#end({ kind: 'failed', why: 'malformed', message });
       }
@@ -238,7 +263,8 @@ class ExchangeRun {
 
   /** Waits for a free worker, then starts comparing the keys under the leaves. */
   async #compareLater(partition: PartitionId, leaves: readonly number[]): Promise<void> {
-    while (this.#workers.size >= workersMax) await Promise.race(this.#workers);
+    const most = this.#window === undefined ? workersMax : remoteWorkersMax;
+    while (this.#workers.size >= most) await Promise.race(this.#workers);
     const worker = this.#compareKeys(partition, leaves)
       .catch((error: unknown) => {
         this.#thrown ??= { error };
@@ -284,8 +310,10 @@ class ExchangeRun {
   async #repair(keys: readonly Uint8Array[], partition: PartitionId | undefined): Promise<void> {
     const { bucket } = this.#request;
     const chosen = bucket === undefined ? keys : keys.filter((key) => bucketNameOf(key) === bucket);
-    await forEachConcurrently(chosen, Math.min(keysMax, chosen.length), (key) =>
-      this.#repairKey(key, partition),
+    await forEachConcurrently(
+      chosen,
+      Math.min(keysMax, chosen.length),
+      (key) => this.#window?.run(() => this.#repairKey(key, partition)) ?? this.#repairKey(key, partition),
     );
   }
 
@@ -297,7 +325,8 @@ class ExchangeRun {
     const repairOne = dryRun ? checkKey : isTransfer === true ? transferKey : repairKey;
     let repair: KeyRepair;
     try {
-      repair = await repairOne({ records, peer: this.#peer, tombstones }, recordKey);
+      const onPulled = this.#request.isRemote === true ? this.#deps.passOn : undefined;
+      repair = await repairOne({ records, peer: this.#peer, tombstones, onPulled }, recordKey);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
       // The record can't be decoded or its bucket is unknown, so the replicas can't sync it.

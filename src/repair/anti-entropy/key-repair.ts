@@ -40,6 +40,8 @@ export interface KeyRepairDependencies {
   readonly records: RepairedRecords;
   readonly peer: ExchangePeer;
   readonly tombstones: Pick<TombstonePolicy, 'isAged'>;
+  /** Called when the peer's record has changed the local one. */
+  readonly onPulled?: ((recordKey: Uint8Array) => void) | undefined;
 }
 
 /**
@@ -64,7 +66,7 @@ export async function checkKey(
 
 /** Repairs one key. Rejects with EngineError, or with MalformedError if the peer sent an invalid record. */
 export async function repairKey(
-  { records, peer, tombstones }: KeyRepairDependencies,
+  { records, peer, tombstones, onPulled }: KeyRepairDependencies,
   recordKey: Uint8Array,
 ): Promise<KeyRepair> {
   const theirs = await peer.read(recordKey);
@@ -83,6 +85,7 @@ export async function repairKey(
     const merged = await records.merge(recordKey, theirs.record, { sync: true, restoreCorrupt: false });
     if (merged.kind === 'damaged') return { kind: 'damaged' };
     changed = merged.changed;
+    if (changed) onPulled?.(recordKey);
   }
   const own = records.readStored(recordKey);
   if (own.kind === 'damaged') return { kind: 'damaged' };

@@ -6,6 +6,7 @@
  *   0x07 0x02, replica ID (8 bytes)                         the fence for that store
  *   0x07 0x03, peer's node ID                               the replica IDs that the peer has used
  *   0x07 0x04                                               the digest of the rules under which the exchanges ran (8 bytes)
+ *   0x07 0x05                                               0 while an empty store is syncing, and then 1 (multi-region clusters only)
  *
  * Values other than the digest are a format byte followed by 8-byte big-endian numbers (see core/repair/peer-exchanges.ts).
  *
@@ -49,11 +50,15 @@ export interface StoredExchangeLog {
   readonly stores: ReadonlyMap<NodeId, readonly number[]>;
 }
 
+/** See repair/regions/empty-store.ts. */
+export type SyncState = 'syncing' | 'synced';
+
 const prefix = 0x07;
 const exchangeKind = 0x01;
 const fenceKind = 0x02;
 const storesKind = 0x03;
 const rulesKind = 0x04;
+const syncKind = 0x05;
 const format = 1;
 const numbersOfMaturing = 8;
 const numbersOfRelied = 9;
@@ -148,6 +153,21 @@ export class ExchangeStore {
   putStores(peer: NodeId, replicaIds: readonly number[]): Promise<void> {
     const key = Uint8Array.of(prefix, storesKind, ...new TextEncoder().encode(peer));
     return this.#put(key, replicaIds, true);
+  }
+
+  /** Returns the state of a store that started empty, if it has one. A corrupt entry counts as `syncing`. Throws EngineError. */
+  syncState(): SyncState | undefined {
+    const { engine, crc32 } = this.#deps;
+    const key = Uint8Array.of(prefix, syncKind);
+    const stored = engine.get(key);
+    if (stored === undefined) return undefined;
+    const payload = openValue(crc32, key, stored);
+    return payload !== undefined && numbersIn(payload)?.[0] === 1 ? 'synced' : 'syncing';
+  }
+
+  /** Resolves once the state is durable. Rejects with EngineError. */
+  putSyncState(state: SyncState): Promise<void> {
+    return this.#put(Uint8Array.of(prefix, syncKind), [state === 'synced' ? 1 : 0], true);
   }
 
   #put(key: Uint8Array, numbers: readonly number[], sync: boolean): Promise<void> {

@@ -306,7 +306,9 @@ export class Cluster {
 
   /** True if no node has client requests, repairs or peer calls in flight. */
   get isQuiet(): boolean {
-    const busy = ['requests_in_flight', 'repairs_pending', 'peer_calls_in_flight'] as const;
+    // Across a long link, some anti-entropy exchange may be running at every moment.
+    const calls = this.#regions === undefined ? ['peer_calls_in_flight'] : [];
+    const busy = ['requests_in_flight', 'repairs_pending', ...calls];
     return [...this.#processes.values()].every(({ node }) => {
       const gauges = node?.snapshot.gauges;
       return gauges === undefined || busy.every((gauge) => gauges[gauge] === 0);

@@ -162,6 +162,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `${call.value.map === '' ? 'prepare' : 'accept'} map ${call.value.number}, ballot ${call.value.ballot}`;
     case 'readChange':
       return 'read change';
+    case 'barrierStep':
+      return `barrier step ${call.value.step}`;
     case 'readHealth':
       return 'read health';
     case 'readRange':
@@ -226,6 +228,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `map ${decodeMap(reply.value.map)?.number}`;
     case 'mapVote':
       return `${reply.value.granted ? 'granted' : 'not granted'}, promised ${reply.value.promised}`;
+    case 'barrierProgress':
+      return reply.value.done ? 'barrier step done' : `barrier waits: ${reply.value.waitsFor}`;
     case 'memberHealth':
       return 'health';
     case 'changeProgress':

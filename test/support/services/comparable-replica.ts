@@ -268,11 +268,13 @@ export class ComparableReplica {
         get version() {
           return mapNumber();
         },
+        region: undefined,
         isMember: () => true,
         bucketOf: (recordKey) => this.#buckets.get(bucketNameOf(recordKey)),
       },
       peers: { background: (peer) => this.#linkTo(others.find(({ id }) => id === peer)!) },
       tombstones: { isAged: this.#isAged },
+      passOn: () => {},
       history: {
         take: async (_ownerClass, { collected, fences, promises }) => {
           this.toldHistories.push({ collected, fences, promises });

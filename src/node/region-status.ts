@@ -1,0 +1,45 @@
+/** Reports a node's replication lag, and the alarms that go with it. */
+
+import type { Config } from '../config/config.ts';
+import type { Alarm } from '../core/alarm.ts';
+import type { RegionStatus } from '../gen/kindred/v1/topology.ts';
+import { durationOfMs } from '../grpc-server/protobuf-time.ts';
+import type { NodeParts } from './wiring/wiring.ts';
+
+/** An alarm is raised when the lag exceeds this many anti-entropy intervals, but not below one minute. */
+const intervalsAlarming = 6;
+const lagMsAlarming = 60_000;
+
+/** Returns `undefined` if the cluster has no regions. */
+export function regionStatusOf(
+  { layout, regionLag }: NodeParts,
+  isReady: () => boolean,
+): RegionStatus | undefined {
+  const { region } = layout;
+  if (region === undefined) return undefined;
+  const lags = regionLag.lags().map(({ from, lagMs }) => ({
+    fromRegion: from,
+    lag: Number.isFinite(lagMs) ? durationOfMs(Math.ceil(lagMs)) : undefined,
+  }));
+  return { region, lags, ready: isReady() };
+}
+
+export function regionAlarms(parts: NodeParts, config: Config): readonly Alarm[] {
+  if (!config.antiEntropy.enabled) return [];
+  const alarmingMs = Math.max(lagMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
+  return parts.regionLag.lags().flatMap(({ from, lagMs }): Alarm[] => {
+    // An unproven lag is normal for a moment after a restart or a membership change.
+    const forMs = Number.isFinite(lagMs) ? lagMs : parts.proofs.unprovenMs;
+    if (forMs <= alarmingMs) return [];
+    const lag = Number.isFinite(lagMs) ? `up to ${Math.ceil(lagMs / 1_000)} seconds` : 'unknown';
+    const { indexed } = parts.tombstones.collection.counters;
+    const paused = `vector clock compaction is paused, and tombstones in shared buckets accumulate (this node has ${indexed} in all)`;
+    return [
+      {
+        summary: `the replication lag from ${from} is ${lag}: ${paused}`,
+        problem: `The replication lag from ${from} is ${lag}, so a failover to this region could lose writes. Until this node has synced with ${from}, ${paused}.`,
+        remedy: `Start the nodes in ${from} or restore the network to them, and this node will catch up automatically. If they are reachable, check the bandwidth between the regions. If ${from} is permanently gone, remove it from the cluster.`,
+      },
+    ];
+  });
+}

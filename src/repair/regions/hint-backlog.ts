@@ -1,0 +1,58 @@
+/**
+ * Lets hints go first when a region comes back. A hint names its key, so replaying it is cheaper than finding the key in an exchange,
+ * and running both at once would send the record twice.
+ *
+ * The wait always ends: it lasts only while the number of hints keeps reaching new lows.
+ */
+
+import type { NodeId } from '../../core/identity.ts';
+import type { Clock } from '../../env/env.ts';
+import type { HintStore } from '../../storage/stores/hint-store.ts';
+
+export interface HintBacklogDependencies {
+  readonly clock: Clock;
+  readonly hints: Pick<HintStore, 'targets'>;
+  readonly regionOf: (node: string) => string | undefined;
+  readonly isUp: (node: NodeId) => boolean;
+}
+
+/** How long the backlog may fail to shrink before exchanges resume. */
+const stalledMs = 3_000;
+
+export class HintBacklog {
+  readonly #deps: HintBacklogDependencies;
+  /** For each region that has come back, the lowest number of hints since then and when it was seen. */
+  readonly #lows = new Map<string, { readonly count: number; readonly atMs: number }>();
+
+  constructor(dependencies: HintBacklogDependencies) {
+    this.#deps = dependencies;
+  }
+
+  cameUp(node: string): void {
+    const { clock, regionOf } = this.#deps;
+    const region = regionOf(node);
+    if (region !== undefined)
+      this.#lows.set(region, { count: this.#count(region, () => true), atMs: clock.monotonicMs() });
+  }
+
+  /** Whether this node is replaying a backlog to the peer's region. */
+  isReplayingTo(peer: string): boolean {
+    const { clock, regionOf, isUp } = this.#deps;
+    const region = regionOf(peer);
+    const low = region === undefined ? undefined : this.#lows.get(region);
+    if (region === undefined || low === undefined) return false;
+    const [count, atMs] = [this.#count(region, isUp), clock.monotonicMs()];
+    if (count > 0 && count < low.count) this.#lows.set(region, { count, atMs });
+    else if (count === 0 || atMs - low.atMs >= stalledMs) this.#lows.delete(region);
+    return this.#lows.has(region);
+  }
+
+  #count(region: string, isIncluded: (node: NodeId) => boolean): number {
+    const { hints, regionOf } = this.#deps;
+    let total = 0;
+    for (const [target, { count }] of hints.targets()) {
+      if (regionOf(target) === region && isIncluded(target)) total += count;
+    }
+    return total;
+  }
+}

@@ -1,0 +1,44 @@
+/** Adds the rules for regions to the handlers of reads and exchanges, and adds the barrier's handler. */
+
+import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
+import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';
+import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
+import type { BarrierSteps } from './barrier-steps.ts';
+import type { EmptyStore } from './empty-store.ts';
+import type { HintBacklog } from './hint-backlog.ts';
+
+const syncing: ReplyBody = replicaError(
+  ReplicaError_Kind.KIND_SYNCING,
+  'the store started empty and has not synced with the other replicas yet',
+);
+
+interface RegionCallsDependencies {
+  readonly emptyStore: Pick<EmptyStore, 'isSyncing' | 'rejectsKey'>;
+  readonly backlog: Pick<HintBacklog, 'isReplayingTo'>;
+  readonly barrierSteps: Pick<BarrierSteps, 'calls'>;
+}
+
+export function withRegionCalls(
+  calls: PeerCallHandlers & Required<Pick<PeerCallHandlers, 'followChanges'>>,
+  { emptyStore, backlog, barrierSteps }: RegionCallsDependencies,
+): PeerCallHandlers {
+  const { read, readTree, followChanges } = calls;
+  return {
+    ...calls,
+    ...barrierSteps.calls,
+    read: (call, context) =>
+      call.repair !== true && emptyStore.rejectsKey(call.key) ? syncing : read(call, context),
+    followChanges: (call, context) =>
+      emptyStore.rejectsKey(call.from) ? syncing : followChanges(call, context),
+    readTree: (call, context) => {
+      const isReplaying = call.level === 0 && backlog.isReplayingTo(context.node);
+      const isSyncing = call.level === 0 && emptyStore.isSyncing;
+      if (!isReplaying && !isSyncing) return readTree(call, context);
+      return Promise.resolve(readTree(call, context)).then((reply) =>
+        reply.$case === 'treeHashes'
+          ? { ...reply, value: { ...reply.value, syncing: isSyncing, replaying: isReplaying } }
+          : reply,
+      );
+    },
+  };
+}
