@@ -43,7 +43,9 @@ export function newBucket(
     throw invalid('settings', 'must not contain "name"; use the request\'s name field instead');
   const read = readSettings(settings);
   if (!hasRegions(map)) return checkedBucket(map, { name, ...read }, sizeLimits);
-  const given = Object.fromEntries(Object.entries(read).filter(([, value]) => value !== undefined));
+  const given = Object.fromEntries(
+    Object.entries(read).filter(([, value]) => value !== undefined && value !== null),
+  );
   return checkedInRegions(membersOf(map), { name, ...inherited(map, given), ...given }, sizeLimits);
 }
 

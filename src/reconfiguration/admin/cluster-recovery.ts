@@ -1,6 +1,6 @@
 /** Implements `Administration.recover`: the survivors agree on a map with new voters (core/cluster-map/recovered-map.ts). */
 
-import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
 import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
@@ -107,8 +107,10 @@ export function lastStoresOf(
   { layout, lastStoreOf }: RecoveryDependencies,
   nodes: readonly NodeId[],
 ): readonly number[] {
-  const { deciders } = layout.map;
-  return nodes.flatMap((id) => lastStoreOf(id) ?? deciders.find(({ node }) => node === id)?.store ?? []);
+  const { deciders, voters = [] } = layout.map;
+  // This node may never have reached a member in another region. The ballot floor rises only if the lost store is named.
+  const named = hasRegions(layout.map) ? [...deciders, ...voters] : deciders;
+  return nodes.flatMap((id) => lastStoreOf(id) ?? named.find(({ node }) => node === id)?.store ?? []);
 }
 
 /** Updates all surviving members to the newest map that any of them has. Returns a rejection if the recovery can't proceed. */
