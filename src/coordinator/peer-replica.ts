@@ -40,7 +40,7 @@ export type RelayResponse =
   | FailedCall;
 
 export interface PeerLinks {
-  link(node: NodeId): Pick<PeerLink, 'call'>;
+  link(node: NodeId): Pick<PeerLink, 'call' | 'latencyMs'>;
   background(node: NodeId): Pick<PeerLink, 'call'>;
 }
 

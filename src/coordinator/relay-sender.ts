@@ -20,7 +20,7 @@ import { hintable, type MergeResponse, type PeerHealth, type Placed } from './re
 
 export interface RelaySenderDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
-  readonly peers: PeerLinks & Pick<PeerHealth, 'isUp' | 'latencyMs'>;
+  readonly peers: PeerLinks & Pick<PeerHealth, 'isUp'>;
   readonly metrics: Pick<WanMetrics, 'deliverySeconds'>;
 }
 
@@ -93,7 +93,8 @@ export class RelaySender {
   /** Returns the time within which the route's relay usually responds. */
   usualMs({ region, relay }: RegionRoute): number {
     const { env, peers } = this.#deps;
-    return this.#latencyOf(region).percentile(0.95, env.clock.monotonicMs()) ?? peers.latencyMs(relay);
+    const usualMs = this.#latencyOf(region).percentile(0.95, env.clock.monotonicMs());
+    return usualMs ?? peers.link(relay).latencyMs ?? 0;
   }
 
   #windowOf(relay: NodeId): RelayWindow {

@@ -12,6 +12,7 @@ const sections: Readonly<Record<string, RegExp>> = {
   'Linearizable keys': /^kindred_(partitions_led|leads|contended)/,
   'Failure detection and gossip': /^kindred_(node|heartbeat|probes|local_health|clock|gossip)/,
   'Membership changes': /^kindred_(cluster_map|change)/,
+  Regions: /^kindred_region/,
   'Hinted handoff': /^kindred_hints/,
   'Anti-entropy and tombstones': /^kindred_(comparison|tree|tombstone)/,
   'Background work': /^kindred_background/,
