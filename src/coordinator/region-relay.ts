@@ -1,9 +1,9 @@
 /**
- * The receiving side of a write from another region. The relay merges the record, passes it on to the key's other replicas in its
- * region, and keeps hints for those that miss it. Hints and repairs from other regions are passed on in the same way, so that a
+ * The receiving side of a write from another region. The relay merges the record, forwards it to the key's other replicas in its
+ * region, and keeps hints for those that miss it. Hints and repairs from other regions are forwarded in the same way, so that a
  * region catches up with about one copy of each record.
  *
- * The relay always passes on its merged record, never the bytes that it received. Another replica may have collected a tombstone
+ * The relay always forwards its merged record, never the bytes that it received. Another replica may have collected a tombstone
  * that this replica still holds, and an old version without that tombstone would resurrect the key there.
  */
 
@@ -63,7 +63,7 @@ interface Delivery {
   readonly span?: Span | undefined;
 }
 
-/** The minimum timeout for passing a record on. It applies even if the coordinator's deadline is sooner. */
+/** The minimum timeout for forwarding a record. It applies even if the coordinator's deadline is sooner. */
 const deliveryMsMin = 1_000;
 /** Repairs are always fsynced, because a quorum read assumes that the replicas that agree won't lose the record. */
 const repairDelivery: Delivery = { sync: true, timeoutMs: 4_000 };
@@ -76,7 +76,7 @@ export class RegionRelay {
     this.#deps = dependencies;
   }
 
-  /** Adds the relay's handler to the replica's handlers, and makes `merge` pass on hints and repairs from other regions. */
+  /** Adds the relay's handler to the replica's handlers, and makes `merge` forward hints and repairs from other regions. */
   calls<Calls extends Pick<PeerCallHandlers, 'merge'>>(calls: Calls): Omit<Calls, 'merge'> & RelayCalls {
     const { merge } = calls;
     const own: RelayCalls = {

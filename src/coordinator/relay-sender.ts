@@ -38,7 +38,7 @@ export interface OutgoingWrite {
   readonly span: Span | undefined;
   /** Receives a replica's response, as if the replica had been called directly. It may be called twice for one replica. */
   responded(replica: NodeId, response: MergeResponse): void;
-  /** Stores a hint for a replica, which passes the record on to its region. */
+  /** Stores a hint for a replica, which forwards the record to its region. */
   missed(replica: NodeId): void;
 }
 

@@ -184,7 +184,7 @@ test('a stalled link delays no local write, holds few of them in memory, and cat
   expect(takeWanCalls(cluster)).toEqual(Array(40).fill('merge on background'));
 });
 
-test('a relay passes on its merged record, so an old version cannot bypass a tombstone', async () => {
+test('a relay forwards its merged record, so an old version cannot bypass a tombstone', async () => {
   const cluster = await RelayingCluster.start(six, threeEach);
   const [relay, collector] = await findRelay(cluster, 'k');
   const link = cluster.node('e1').peers.background(nodeId(relay));
@@ -197,14 +197,14 @@ test('a relay passes on its merged record, so an old version cannot bypass a tom
   await cluster.finish(request(link, 'relay', { key, record, sync: true, wanted: 3 }, { timeoutMs: 1_000 }));
   expect(bytesOn(cluster, collector, 'k')).toEqual(bytesOn(cluster, relay, 'k'));
 
-  // A hint that changes nothing is not passed on at all.
+  // A hint that changes nothing is not forwarded at all.
   cluster.sent.length = 0;
   const hint = { key, record, origin: Origin.ORIGIN_HINT, sync: true, receiverMark: 0 };
   expect((await cluster.finish(request(link, 'merge', hint, { timeoutMs: 1_000 }))).kind).toBe('reply');
   expect(cluster.sent).toHaveLength(1);
 });
 
-test("a relay passes a write on under the coordinator's map, even if its own has changed", async () => {
+test("a relay forwards a write under the coordinator's map, even if its own has changed", async () => {
   const cluster = await RelayingCluster.start(six, threeEach);
   const [relay, second, third] = await findRelay(cluster, 'k');
   const { records, layout } = cluster.node(relay);

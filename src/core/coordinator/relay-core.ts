@@ -1,5 +1,5 @@
 /**
- * Decides how a write reaches the replicas in other regions. One copy goes to a relay in each region, which passes it on. If the
+ * Decides how a write reaches the replicas in other regions. One copy goes to a relay in each region, which forwards it. If the
  * consistency level depends on a relay that fails, names too few replicas or is slow, the coordinator contacts that region's
  * replicas directly. `WriteCore` counts the individual replicas either way.
  */

@@ -62,6 +62,7 @@ export class RelayingCluster {
         node: id,
         buckets: [{ name: 'default', ...bucket }],
         storage: { engine: 'memory' },
+        anti_entropy: { sync_empty_store: false },
         ...settings,
       };
       const { config } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });

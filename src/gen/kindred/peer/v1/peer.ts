@@ -292,7 +292,7 @@ export interface ReplicaCall {
     /** Returns the health of the node. */
     { $case: "readHealth"; value: ReadHealth }
     | //
-    /** Merges a record, and passes it on to the other replicas in the receiver's region. */
+    /** Merges a record, and forwards it to the other replicas in the receiver's region. */
     { $case: "relay"; value: RelayRecord }
     | //
     /** Runs or polls one step of a failover barrier. */
