@@ -1,6 +1,7 @@
 /** Linearizable buckets and restarts in a 2+2+1 cluster. Time is virtual, so a request's duration counts its round trips. */
 
 import { afterEach, expect, test } from 'vitest';
+import { ApplyChangeRequest, ChangeStep, PlanChangeRequest } from '../../src/gen/kindred/v1/cluster.ts';
 import { GetRequest, PutRequest, UpdateRequest } from '../../src/gen/kindred/v1/kv.ts';
 import type { CallResult } from '../workload/client-transport.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
@@ -9,6 +10,7 @@ import { withTiebreaker } from './plan/region-scene.ts';
 import { VirtualTime } from './virtual-time.ts';
 import type { ClientConnection } from './world/client-connection.ts';
 import { Cluster } from './world/cluster.ts';
+import { clusterId } from './world/node-config.ts';
 import { calmDisk, calmNetwork, TestWorld } from './world/test-world.ts';
 
 const roundTripMs = 300;
@@ -93,6 +95,26 @@ class Regions {
     return (await this.timed(this.at(node).get(GetRequest.fromJSON({ key }), call))).trips;
   }
 
+  async value(node: string): Promise<string> {
+    const { versions } = await this.timed(this.at(node).get(GetRequest.fromJSON({ key }), call));
+    return versions
+      .map(({ body }) => body?.$case === 'value' && new TextDecoder().decode(body.value.data))
+      .join();
+  }
+
+  /** Plans and applies a change of the cluster, and waits for it to end. */
+  async change(request: object): Promise<void> {
+    const admin = this.at('n3');
+    const { plan } = await this.timed(admin.planChange(PlanChangeRequest.fromJSON(request), call));
+    await this.timed(admin.applyChange(ApplyChangeRequest.fromJSON({ planId: plan?.id }), call));
+    for (let seconds = 0; ; seconds++) {
+      const { status } = await this.timed(admin.clusterStatus(call));
+      if (status?.change?.step === ChangeStep.CHANGE_STEP_UNSPECIFIED) return;
+      expect(seconds, status?.waitsFor.join()).toBeLessThan(90);
+      await this.world.pass(1_000);
+    }
+  }
+
   /** Writes through each of the nodes in turn, and returns the distinct terms that served the writes. */
   async terms(through: readonly string[], rounds: number): Promise<readonly string[]> {
     const terms = new Set<string>();
@@ -159,6 +181,35 @@ test('the other replica in the leader region takes over from a dead leader', asy
     await regions.world.pass(1_500);
     expect(await regions.terms(['n6', 'n5', 'n4', 'n3'], 1)).toEqual([expect.stringContaining('us')]);
   }
+});
+
+test('values and ballots survive when the number of copies changes', { tags: ['slow'] }, async () => {
+  const regions = await Regions.start();
+  let before = await regions.put('n2');
+  for (const [copies, leader] of [
+    [{ eu: 1 }, 'eu'],
+    [{ ap: 1, za: 1, us: 2 }, 'us'],
+  ] as const) {
+    await regions.change({ copies: { [key.bucket]: { regions: copies } } });
+    expect(await regions.value('n5')).toBe('n2');
+    const after = await regions.put('n2');
+    expect(after.leader).toBe(leader);
+    expect(after.ballot).toBeGreaterThan(before.ballot);
+    expect(regions.cluster.misplaced).toBeUndefined();
+    before = after;
+  }
+});
+
+test('after the leader region is removed as lost, the largest region leads', { tags: ['slow'] }, async () => {
+  const regions = await Regions.start();
+  const before = await regions.put('n2');
+  for (const node of nodesIn('us')) regions.cluster.kill(node, 'power');
+  await regions.world.pass(6_000);
+  await regions.change({ removeRegions: ['us'], regionsLost: true, confirm: clusterId });
+  expect(await regions.value('n5')).toBe('n2');
+  const after = await regions.put('n5');
+  expect(after.leader).toBe('eu');
+  expect(after.ballot).toBeGreaterThan(before.ballot);
 });
 
 test('short deadlines do not depose a distant leader', async () => {

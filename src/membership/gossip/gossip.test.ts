@@ -244,3 +244,22 @@ test('disconnects callers that miss the handshake timeout or exceed the stream l
   expect(b.exchange.counters.malformedFrames).toBe(1);
   expect(b.server.acceptor.size).toBe(0);
 });
+
+test('after a cut, gossip replaces a stalled stream at once, but starts only one early exchange', async () => {
+  const { env, network, portOf, join } = world(names(3));
+  const { gossip, state, exchange } = await join('n1', { options: { intervalMs: 1_000_000 } });
+  const stalled = await network.listen({ host, port: portOf('n2') }, () => {});
+  gossip.start();
+  gossip.reconnect('n2');
+  gossip.reconnect('n3');
+  expect(gossip.streams).toBe(1);
+  gossip.reconnect('n2');
+  expect(gossip.streams).toBe(0);
+  expect(exchange.counters.exchangesFailed).toBe(1);
+  await stalled.close();
+  const other = await join('n3', { options: { intervalMs: 1_000_000 } });
+  other.gossip.start();
+  other.gossip.reconnect('n1');
+  env.advance(20);
+  expect(state.get('n3', 'zone')).toBe('zone of n3');
+});
