@@ -19,6 +19,7 @@ import {
   retryAfterMs,
 } from './failure.ts';
 import type { CallOptions } from './options.ts';
+import { type RegionOptions, Regions } from './regions.ts';
 import { type BudgetDefaults, RetryBudget } from './retry-budget.ts';
 import { pause } from './waiting.ts';
 
@@ -50,6 +51,8 @@ export interface Operation<Result> {
   readonly isWrite: boolean;
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
+  /** True for a CRDT update, which stays in the region of an attempt that may have been applied. */
+  readonly staysInRegion?: boolean;
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
   /**
@@ -81,11 +84,13 @@ export interface AttemptDefaults extends BudgetDefaults {
 export class Attempts {
   readonly #endpoints: Endpoints;
   readonly #defaults: AttemptDefaults;
+  readonly #regions: Regions;
   /** The number of first attempts in flight that could be batched, over all endpoints. */
   #batchableInFlight = 0;
   #callsInRuns = 0;
 
-  constructor(endpoints: Endpoints, defaults: AttemptDefaults) {
+  constructor(endpoints: Endpoints, defaults: AttemptDefaults, regions: RegionOptions = {}) {
+    this.#regions = new Regions(endpoints, this, regions);
     this.#endpoints = endpoints;
     this.#defaults = defaults;
   }
@@ -95,12 +100,18 @@ export class Attempts {
     using budget = prepared(operation.isWrite, () => new RetryBudget(options, this.#defaults));
     let isUncertain = false;
     let last: Endpoint | undefined;
+    let origin: Endpoint | undefined;
     for (let attempt = 1; ; attempt++) {
       const progress = { attempt, isUncertain };
-      // Count the attempt before the first await, so that the rest of a synchronous burst sees it. Neither await can throw.
+      // Count the attempt before the first await, so that the rest of a synchronous burst sees it. No await can throw.
       const batchable = attempt === 1 && operation.batchable !== undefined ? 1 : 0;
       this.#batchableInFlight += batchable;
-      const chosen = await this.#endpoint(operation, budget, last);
+      let chosen = await this.#endpoint(operation, budget, last);
+      if (origin !== undefined && chosen.kind === 'endpoint')
+        chosen = {
+          kind: 'endpoint',
+          endpoint: await this.#regions.near(origin, chosen.endpoint, budget.signal),
+        };
       const result: Succeeded<Result> | Failed = await this.#once(operation, chosen, budget, progress);
       this.#batchableInFlight -= batchable;
       if (result.kind === 'succeeded') return result.value;
@@ -115,6 +126,7 @@ export class Attempts {
       }
       await pause(waitMs, budget.signal);
       if (chosen.kind === 'endpoint') last = chosen.endpoint;
+      if (isUncertain && operation.staysInRegion === true) origin ??= last;
     }
   }
 
@@ -157,10 +169,18 @@ export class Attempts {
     if (last === undefined && preferred !== undefined) {
       const isConnected =
         preferred.isConnected || (await this.#endpoints.connectedSoon(preferred, budget.signal));
-      if (isConnected) return { kind: 'endpoint', endpoint: preferred };
+      if (isConnected && this.#endpoints.isInRegion(preferred))
+        return { kind: 'endpoint', endpoint: preferred };
     }
     const found = this.#endpoints.next(last) ?? (await this.#endpoints.connected(budget.signal, last));
-    if (found === 'given-up') return { kind: 'failed', failure: budget.failure(notSent) };
+    if (found === 'given-up') {
+      const failure = budget.failure(notSent);
+      const problem = this.#endpoints.regionProblem;
+      return {
+        kind: 'failed',
+        failure: problem ? { ...failure, message: `${failure.message}: ${problem}` } : failure,
+      };
+    }
     if (found === 'unreachable') {
       return { kind: 'failed', failure: noConnection(await this.#endpoints.problems()) };
     }

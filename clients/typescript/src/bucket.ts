@@ -50,7 +50,7 @@ export interface BucketListOptions
   extends Level,
     Pick<ScanOptions, 'limit' | 'reverse' | 'signal' | 'timeoutMs'> {}
 export interface BucketWatchOptions
-  extends Pick<WatchOptions, 'includeCurrent' | 'resumeToken' | 'signal' | 'timeoutMs'> {}
+  extends Pick<WatchOptions, 'consistency' | 'includeCurrent' | 'resumeToken' | 'signal' | 'timeoutMs'> {}
 
 /** A key, decoded as UTF-8, and its value. */
 export interface BucketEntry<T> {

@@ -79,7 +79,7 @@ const update = { ...call, read: { nested: read }, write: { nested: levels }, upd
 const dataType = { ...levels, ...call, path: strings, ttlMs: milliseconds, read: { nested: levels } };
 const range = { prefix: bytes, start: bytes, end: bytes };
 const scan = { ...call, ...levels, limit: number, reverse: boolean, resumeToken: string };
-const watch = { ...call, includeCurrent: boolean, resumeToken: string };
+const watch = { ...call, consistency: string, includeCurrent: boolean, resumeToken: string };
 
 type ShapeName =
   | 'client'
@@ -131,6 +131,9 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
     directRouting: boolean,
     batching: boolean,
     traceContext: callback,
+    region: string,
+    failover: strings,
+    onRegionChange: callback,
   },
   call,
   get: { ...read, ...call },
@@ -155,6 +158,12 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
     conflictPolicy: string,
     defaultTtlMs: milliseconds,
     replication: number,
+    copies: {
+      text: 'an object that maps regions to numbers, such as { eu: 3, us: 3 }',
+      accepts: (value) =>
+        isObject(value) && !types.isMap(value) && Object.values(value).every(number.accepts),
+    },
+    leaderRegion: string,
     readLevel: string,
     writeLevel: string,
     durability: string,
@@ -177,7 +186,7 @@ export const shapes: Readonly<Record<ShapeName, Shape>> = {
   typedUpdate: { ...update, ...moment },
   typedList: { ...strength, signal, timeoutMs: milliseconds, limit: number, reverse: boolean },
   typedWatch: watch,
-  deletePrefix: { signal, timeoutMs: milliseconds, all: boolean },
+  deletePrefix: { signal, timeoutMs: milliseconds, all: boolean, local: boolean },
 };
 
 /** Throws KindredError if an option is unknown or has the wrong type. Options that are undefined are ignored. */

@@ -41,6 +41,7 @@ import type {
   WriteOptions,
 } from './options.ts';
 import { Pipeline, type PipelineOptions } from './pipeline.ts';
+import { checkRegions, type RegionOptions } from './regions.ts';
 import { newRequestId, Requests } from './requests.ts';
 import type { Resolver } from './resolver.ts';
 import {
@@ -77,12 +78,13 @@ import {
   type UpdateResult,
   updateKey,
 } from './update.ts';
-import { parseUrl } from './url.ts';
+import { UpdateLevels } from './update-levels.ts';
+import { type ParsedUrl, parseUrl } from './url.ts';
 import type { ValueLike } from './value.ts';
 import { Watch, type WatchOptions } from './watch.ts';
 
 /** Options for a {@link Client}. */
-export interface ClientOptions {
+export interface ClientOptions extends RegionOptions {
   /** The timeout for an operation in milliseconds, including retries. Default: 5,000. */
   readonly timeoutMs?: number | undefined;
   /** The maximum number of attempts per operation. Default: 4. */
@@ -131,6 +133,7 @@ export class Client {
   readonly #streamCalls: StreamCalls;
   readonly #routing: Routing;
   readonly #keyCalls: KeyCalls;
+  readonly #updateLevels: UpdateLevels;
   readonly #resolvers: ReadonlyMap<string, Resolver>;
 
   /**
@@ -145,18 +148,26 @@ export class Client {
       );
     }
     const { token, traceContext, read = {}, write = {} } = options;
-    const target = typeof endpoints === 'string' ? parseUrl(endpoints) : { endpoints, isTls: false };
+    const target: ParsedUrl =
+      typeof endpoints === 'string' ? parseUrl(endpoints) : { endpoints, isTls: false };
     const tls = options.tls ?? (target.isTls ? {} : undefined);
+    const { region = target.region, failover = target.failover, onRegionChange } = options;
+    checkRegions({ region, failover });
+    this.#updateLevels = new UpdateLevels(region, [read.consistency, write.consistency]);
     this.#endpoints = new Endpoints(target.endpoints, tls, token !== undefined);
-    this.#attempts = new Attempts(this.#endpoints, {
-      timeoutMs: options.timeoutMs ?? 5000,
-      attempts: options.attempts ?? 4,
-      trace: traceContext && (() => traceHeaders(traceContext())),
-      metadata: () =>
-        token === undefined
-          ? {}
-          : { authorization: `Bearer ${typeof token === 'function' ? token() : token}` },
-    });
+    this.#attempts = new Attempts(
+      this.#endpoints,
+      {
+        timeoutMs: options.timeoutMs ?? 5000,
+        attempts: options.attempts ?? 4,
+        trace: traceContext && (() => traceHeaders(traceContext())),
+        metadata: () =>
+          token === undefined
+            ? {}
+            : { authorization: `Bearer ${typeof token === 'function' ? token() : token}` },
+      },
+      { region, failover, onRegionChange },
+    );
     const hasDefaults = [read, write].flatMap(Object.values).some((value) => value !== undefined);
     this.#requests = new Requests(read, write, new LinearizableBuckets(this.#attempts, hasDefaults));
     this.#streamCalls = {
@@ -179,12 +190,13 @@ export class Client {
 
   /**
    * Creates a client from the environment variables that the `kindred` command reads: KINDRED_ENDPOINT (default: 127.0.0.1:7400),
-   * KINDRED_CA, KINDRED_CERT, KINDRED_KEY and KINDRED_TOKEN. `options` takes precedence. Throws TypeError if a variable is invalid.
+   * KINDRED_CA, KINDRED_CERT, KINDRED_KEY and KINDRED_TOKEN. It also reads KINDRED_REGION and KINDRED_FAILOVER.
+   * `options` takes precedence. Throws TypeError if a variable is invalid.
    */
   static fromEnv(options: ClientOptions = {}): Client {
     checkClientOptions(options);
-    const { url, tls, token } = settingsFromEnvironment(process.env, options);
-    return new Client(url, { ...options, tls, token });
+    const { url, ...settings } = settingsFromEnvironment(process.env, options);
+    return new Client(url, { ...options, ...settings });
   }
 
   /** Returns a typed view of a bucket or key group, which stores values as JSON by default. This doesn't create the bucket. */
@@ -458,7 +470,8 @@ export class Client {
   ): Promise<UpdateResult> {
     return updateKey(
       {
-        get: (call) => this.get(bucket, key, call),
+        get: (call) =>
+          this.#updateLevels.read(call, options.write?.consistency, (read) => this.get(bucket, key, read)),
         put: (value, call) => this.put(bucket, key, value, call),
         delete: (call) => this.delete(bucket, key, call),
       },

@@ -22,6 +22,8 @@ import { pause } from './waiting.ts';
 export interface DeletePrefixOptions {
   /** Allows an empty prefix, which deletes every key. Default: false. */
   readonly all?: boolean | undefined;
+  /** Works at LOCAL_QUORUM instead of EACH_QUORUM, so writes that haven't arrived from other regions survive. Default: false. */
+  readonly local?: boolean | undefined;
   /** Stops waiting. The node continues the deletion. */
   readonly signal?: AbortSignal | undefined;
   /** How many milliseconds to wait for the deletion. Default: 24 hours. */
@@ -61,7 +63,11 @@ export async function deletePrefix(
     const wholeBucket = keyBytes(prefix, 'prefix').length === 0;
     if (wholeBucket && options.all !== true)
       throw new InvalidArgument('prefix', 'must not be empty; to delete every key, pass { all: true }');
-    return StartDeleteRequest.create({ range: wireRange(bucket, { prefix }), wholeBucket });
+    return StartDeleteRequest.create({
+      range: wireRange(bucket, { prefix }),
+      wholeBucket,
+      local: options.local,
+    });
   });
   throwIfClosed(calls.endpoints, undefined);
   const defaults = { ...calls.attempts.defaults, timeoutMs: TIMEOUT_MS_DEFAULT };

@@ -13,6 +13,7 @@ import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
 import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
 import { type TopologyServiceClient, TopologyServiceDefinition } from './gen/kindred/v1/topology.ts';
+import type { Regions } from './regions.ts';
 import { StreamConnections } from './stream-connections.ts';
 import { deferred, resolvedOrAborted } from './waiting.ts';
 
@@ -153,7 +154,11 @@ export class Endpoints {
   readonly #tls: TlsOptions | undefined;
   /** True if the client has a token but doesn't use TLS. In that case, it may connect only to loopback addresses. */
   readonly #isLoopbackOnly: boolean;
-  readonly #rotation: readonly Endpoint[];
+  /** The endpoints that were passed to the constructor. */
+  readonly listed: readonly Endpoint[];
+  #rotation: readonly Endpoint[];
+  /** Undefined unless the client is restricted to a region. */
+  #regions: Regions | undefined;
   /** All endpoints by address, including those discovered by direct routing. Round-robin skips the discovered endpoints. */
   readonly #byAddress = new Map<string, Endpoint>();
   #cursor = 0;
@@ -179,10 +184,23 @@ export class Endpoints {
     if (tls?.cert?.includes('PRIVATE KEY') && tls.key?.includes('PRIVATE KEY') === false)
       throw new TypeError('the client certificate and its private key are swapped');
     this.#tls = tls;
-    this.#rotation = [...new Set(addresses)].map((address) => this.at(address));
+    this.listed = [...new Set(addresses)].map((address) => this.at(address));
+    this.#rotation = this.listed;
   }
 
-  /** The endpoints that were passed to the constructor. */
+  /** Uses only the endpoints in the current region. Call this again whenever `regions` has changed. */
+  restrictTo(regions: Regions): void {
+    this.#regions = regions;
+    this.#rotation = this.listed.filter(({ address }) => regions.isCurrent(address));
+    this.#wake();
+  }
+
+  /** Aborted at the next switch to another region. Undefined if the client has no region. */
+  get switched(): AbortSignal | undefined {
+    return this.#regions?.switched;
+  }
+
+  /** The listed endpoints that calls may use, which are those in the current region if the client has one. */
   get configured(): readonly Endpoint[] {
     return this.#rotation;
   }
@@ -196,9 +214,14 @@ export class Endpoints {
     return this.#closing.signal;
   }
 
+  /** Returns false if the client is using a region that the endpoint isn't in. */
+  isInRegion({ address }: Endpoint): boolean {
+    return this.#regions?.isCurrent(address) !== false;
+  }
+
   /** Reports whether calls are allowed to this address. */
   mayUse(address: string): boolean {
-    return !this.#isLoopbackOnly || LOOPBACK.test(address);
+    return (!this.#isLoopbackOnly || LOOPBACK.test(address)) && this.#regions?.isCurrent(address) !== false;
   }
 
   /**
@@ -218,7 +241,7 @@ export class Endpoints {
   /** Closes the endpoints discovered by direct routing, except those in `addresses`. In-flight calls are allowed to finish. */
   retain(addresses: ReadonlySet<string>): void {
     for (const [address, endpoint] of this.#byAddress) {
-      if (addresses.has(address) || this.#rotation.includes(endpoint)) continue;
+      if (addresses.has(address) || this.listed.includes(endpoint)) continue;
       this.#byAddress.delete(address);
       endpoint.close();
     }
@@ -240,7 +263,7 @@ export class Endpoints {
         endpoint.connect();
       }
     }
-    return again ?? [...this.#byAddress.values()].find(({ isConnected }) => isConnected);
+    return again ?? [...this.#byAddress.values()].find((one) => one.isConnected && this.isInRegion(one));
   }
 
   /** Returns the configured endpoint at a round-robin position, if it is connected. */
@@ -254,12 +277,14 @@ export class Endpoints {
    * `signal` is aborted first.
    */
   async connected(signal: AbortSignal, last?: Endpoint): Promise<Endpoint | 'unreachable' | 'given-up'> {
+    this.#regions?.start();
     for (;;) {
       const changed = this.#changed.promise;
       const endpoint = this.next(last);
       if (endpoint !== undefined) return endpoint;
       if (signal.aborted) return 'given-up';
-      if (this.isClosed || !this.#rotation.some((one) => one.connect())) return 'unreachable';
+      const mayConnect = this.#rotation.some((one) => one.connect()) || this.#regions?.isPending === true;
+      if (this.isClosed || !mayConnect) return 'unreachable';
       await resolvedOrAborted(changed, signal);
     }
   }
@@ -272,8 +297,14 @@ export class Endpoints {
     return untried.reduce((best, one) => (one.streams.count < best.streams.count ? one : best));
   }
 
+  /** Explains that the client's region has no endpoint. Undefined if it has one, or if the client has no region. */
+  get regionProblem(): string | undefined {
+    return this.#rotation.length === 0 ? this.#regions?.problem : undefined;
+  }
+
   /** Returns why each configured endpoint is unreachable. Concurrent callers share one result. */
-  problems(): Promise<readonly ConnectionProblem[]> {
+  problems(): Promise<readonly ConnectionProblem[] | string> {
+    if (this.regionProblem !== undefined) return Promise.resolve(this.regionProblem);
     this.#problems ??= Promise.all(this.#rotation.map((endpoint) => endpoint.problem())).finally(() => {
       this.#problems = undefined;
     });

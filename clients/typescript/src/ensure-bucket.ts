@@ -31,6 +31,10 @@ export interface BucketSettings {
   readonly defaultTtlMs?: number | undefined;
   /** The replication factor (N). */
   readonly replication?: number | undefined;
+  /** The number of replicas in each region, such as `{ eu: 3, us: 3 }`. Use it instead of `replication`. */
+  readonly copies?: Readonly<Record<string, number>> | undefined;
+  /** The region whose replicas normally lead the keys of a linearizable bucket. */
+  readonly leaderRegion?: string | undefined;
   /** The consistency level of reads that don't specify one. */
   readonly readLevel?: ConsistencyLevel | undefined;
   /** The consistency level of writes that don't specify one. */
@@ -49,7 +53,7 @@ export interface BucketSettings {
 interface Setting {
   /** The name in a configuration file, which CreateBucket uses too. */
   readonly key: string;
-  readonly read: (bucket: Bucket) => number | undefined;
+  readonly read: (bucket: Bucket) => number | string | undefined;
   /** For an enum, the generated table and the prefix of its names. */
   readonly names?: readonly [Readonly<Record<string, number>>, string];
 }
@@ -66,6 +70,8 @@ const table: Readonly<Record<keyof BucketSettings, Setting>> = {
     read: ({ defaultTtl }) => defaultTtl && defaultTtl.seconds * 1000 + defaultTtl.nanos / 1e6,
   },
   replication: { key: 'replication', read: (bucket) => bucket.replication },
+  copies: { key: 'copies', read: (bucket) => copiesText(bucket.copies) || undefined },
+  leaderRegion: { key: 'leader_region', read: (bucket) => bucket.leaderRegion || undefined },
   readLevel: { key: 'read_level', read: (bucket) => bucket.defaultRead, names: levels },
   writeLevel: { key: 'write_level', read: (bucket) => bucket.defaultWrite, names: levels },
   durability: {
@@ -206,10 +212,20 @@ class Creation {
 }
 
 function namedSettings(settings: BucketSettings): (readonly [keyof BucketSettings, string | number])[] {
-  return Object.entries(settings).filter(([, value]) => value !== undefined) as [
+  const copies = settings.copies && copiesText(settings.copies);
+  return Object.entries({ ...settings, copies }).filter(([, value]) => value !== undefined) as [
     keyof BucketSettings,
     string,
   ][];
+}
+
+/** Returns text such as `eu=3,us=3`, without the regions that have no copies. */
+function copiesText(copies: Readonly<Record<string, number>>): string {
+  const used = Object.entries(copies).filter(([, count]) => count !== 0);
+  return used
+    .map(([region, count]) => `${region}=${count}`)
+    .sort()
+    .join(',');
 }
 
 function requestOf(name: string, settings: BucketSettings): CreateRequest {

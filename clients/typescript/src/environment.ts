@@ -4,7 +4,9 @@ import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import type { TlsOptions } from './endpoints.ts';
 
-interface Credentials {
+interface Settings {
+  readonly region?: string | undefined;
+  readonly failover?: readonly string[] | undefined;
   readonly tls?: TlsOptions | undefined;
   readonly token?: string | (() => string) | undefined;
 }
@@ -12,11 +14,11 @@ interface Credentials {
 /** How often a token file is read again. Kubernetes and Vault rotate these files while a program runs. */
 const TOKEN_REFRESH_MS = 1000;
 
-/** Returns the connection string and the credentials. Those in `given` take precedence. Throws TypeError. */
+/** Returns the connection string and the other settings. Those in `given` take precedence. Throws TypeError. */
 export function settingsFromEnvironment(
   environment: Readonly<Record<string, string | undefined>>,
-  given: Credentials,
-): Credentials & { readonly url: string } {
+  given: Settings,
+): Settings & { readonly url: string } {
   const variable = (name: string): string | undefined => environment[`KINDRED_${name}`] || undefined;
   const url = variable('ENDPOINT');
   if (url === undefined && variable('CLUSTER') !== undefined) {
@@ -36,11 +38,17 @@ export function settingsFromEnvironment(
   return {
     url: url ?? '127.0.0.1:7400',
     tls: (given.tls ?? ca ?? cert) === undefined ? undefined : tls,
+    region: given.region ?? variable('REGION'),
+    failover:
+      given.failover ??
+      variable('FAILOVER')
+        ?.split(',')
+        .map((name) => name.trim()),
     token: given.token ?? tokenOf(variable('TOKEN')),
   };
 }
 
-function tokenOf(value: string | undefined): Credentials['token'] {
+function tokenOf(value: string | undefined): Settings['token'] {
   if (value === undefined) return undefined;
   if (!value.startsWith('@')) return validToken(value);
   const read = (): string => validToken(readText('KINDRED_TOKEN', value.slice(1)));

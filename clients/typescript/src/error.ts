@@ -56,6 +56,8 @@ export interface ErrorDetail {
   readonly retryAfterMs: number | undefined;
   /** The cluster map version that the server used, or 0 if not applicable. */
   readonly topologyEpoch: number;
+  /** The region that has too few replicas, if the level counts them by region. */
+  readonly region?: string | undefined;
 }
 
 /** The fields of a {@link KindredError}. */
@@ -215,6 +217,7 @@ export function errorDetailOf(detail: WireDetail): ErrorDetail {
     context: detail.context.length === 0 ? undefined : Context.fromBytes(detail.context),
     retryAfterMs: retryAfter === undefined ? undefined : retryAfter.seconds * 1000 + retryAfter.nanos / 1e6,
     topologyEpoch: detail.topologyEpoch,
+    ...(detail.region !== undefined && { region: detail.region }),
   };
 }
 

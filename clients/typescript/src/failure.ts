@@ -120,10 +120,10 @@ export function failureOfItem(status: ItemStatus, endpoint: string): Failure {
 }
 
 /** Builds the failure for an attempt that couldn't reach any endpoint. */
-export function noConnection(problems: readonly ConnectionProblem[]): Failure {
+export function noConnection(problems: readonly ConnectionProblem[] | string): Failure {
   return {
     code: 'UNAVAILABLE',
-    message: noConnectionText(problems),
+    message: typeof problems === 'string' ? problems : noConnectionText(problems),
     detail: undefined,
     endpoint: undefined,
     isUnsent: true,

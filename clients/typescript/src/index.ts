@@ -69,6 +69,7 @@ export type {
   WriteOptions,
 } from './options.ts';
 export type { Pipeline, PipelineOptions } from './pipeline.ts';
+export type { RegionChange, RegionOptions } from './regions.ts';
 export { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
 export type {
   Absent,

@@ -88,6 +88,7 @@ export class KeyCalls {
         {
           isWrite,
           requestId,
+          staysInRegion: method === 'update',
           preferred: routing.preferred(bucket, key, position) ?? endpoints.connectedAt(position),
           batchable: mayBatch
             ? { op: { $case: method, value: attemptOf[method](request, firstAttempt) } as Op, read }

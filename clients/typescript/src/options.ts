@@ -142,7 +142,7 @@ export function wireKey(name: string, key: Key): WireKey {
   return group === undefined ? { bucket, key: bytes } : { bucket, key: noBytes, group, groupKey: bytes };
 }
 
-function wireLevel(field: string, level: ConsistencyLevel): WireLevel {
+export function wireLevel(field: string, level: ConsistencyLevel): WireLevel {
   return enumValue(field, WireLevel, 'CONSISTENCY_LEVEL_', level);
 }
 

@@ -37,6 +37,8 @@ export interface ReadReport {
   readonly coordinator: string;
   /** The cluster map version. */
   readonly topologyEpoch: number;
+  /** The region that local levels referred to. Undefined if the cluster has no regions or the bucket is linearizable. */
+  readonly region?: string | undefined;
 }
 
 /** The progress of a write at the time of the response. Replication to the remaining replicas continues afterward. */
@@ -55,6 +57,8 @@ export interface WriteReport {
   readonly coordinator: string;
   /** The cluster map version. */
   readonly topologyEpoch: number;
+  /** The region that local levels referred to. Undefined if the cluster has no regions or the bucket is linearizable. */
+  readonly region?: string | undefined;
 }
 
 interface ReadResult {

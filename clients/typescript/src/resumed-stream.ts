@@ -78,10 +78,12 @@ export async function* resumedStream<Message>(
     last = endpoint;
     tried.add(endpoint);
     let call: StubCall | undefined;
+    const { switched } = endpoints;
+    const callSignal = switched === undefined ? signal : AbortSignal.any([signal, switched]);
     try {
-      const started = attempts.tracedCall(signal);
+      const started = attempts.tracedCall(callSignal);
       call = started;
-      for await (const message of endpoint.streams.open(signal, (stubs) => open(stubs, started))) {
+      for await (const message of endpoint.streams.open(callSignal, (stubs) => open(stubs, started))) {
         if (!hasDelivered) {
           tried = new Set([endpoint]);
           leaveQueue?.();
@@ -91,6 +93,7 @@ export async function* resumedStream<Message>(
       }
       return streamEnded(endpoint.address);
     } catch (error) {
+      if (switched?.aborted === true && !signal.aborted) return streamEnded(endpoint.address);
       return signal.aborted
         ? stopped(endpoints, signal, { isSent: true, endpoint: endpoint.address })
         : failureOfCall(error, call?.trailer, endpoint.address);

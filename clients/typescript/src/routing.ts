@@ -103,6 +103,8 @@ export class Routing {
   readonly #attempts: Attempts;
   readonly #buckets = new Map<string, BucketTable>();
   readonly mode: RoutingMode;
+  /** Identifies the period in one region for which the tables were fetched. A table lists only that region's replicas. */
+  #switched: AbortSignal | undefined;
   #misses = 0;
   #cursor = 0;
 
@@ -118,6 +120,10 @@ export class Routing {
    */
   preferred(bucket: string, key: Key, position?: number): Endpoint | undefined {
     if (this.mode === 'round-robin') return undefined;
+    if (this.#switched !== this.#endpoints.switched) {
+      this.#switched = this.#endpoints.switched;
+      this.#buckets.clear();
+    }
     if (this.mode === 'listed') return this.#listedReplica(bucket, key, position);
     const known = this.#bucket(bucket);
     if (known.table === undefined) {

@@ -39,7 +39,7 @@ export type UpdateFunction = (current: Value | undefined) => Change | Promise<Ch
 
 /** Options for an update. */
 export interface UpdateOptions extends Expiry, CallOptions {
-  /** The options for reads. The default consistency level is QUORUM. */
+  /** The options for reads. The default level is QUORUM, or LOCAL_QUORUM if the client or the bucket defaults to a local level. */
   readonly read?: Pick<ReadOptions, 'consistency' | 'replicas' | 'fallback' | 'minContext'> | undefined;
   /** The options for writes. */
   readonly write?: Omit<WriteOptions, 'requestId'> | undefined;
@@ -235,8 +235,7 @@ class Update {
   #read(minContext: Context | undefined): Promise<GetResult> {
     this.#roundBeganMs = performance.now();
     const read = this.#options.read ?? {};
-    const level = read.replicas === undefined ? { consistency: read.consistency ?? 'QUORUM' } : {};
-    return this.#key.get({ ...read, ...level, ...whole, minContext, ...this.#call() });
+    return this.#key.get({ ...read, ...whole, minContext, ...this.#call() });
   }
 
   #expiry(found: GetResult): Expiry {

@@ -6,19 +6,23 @@ export interface ParsedUrl {
   readonly endpoints: readonly string[];
   /** True if the scheme is `kindreds://`. */
   readonly isTls: boolean;
+  readonly region?: string;
+  readonly failover?: readonly string[];
 }
 
 const DEFAULT_PORT = 7400;
 const ADDRESS = /^(\[[0-9a-f.]*:[0-9a-f:.]*(?:%[\w.-]+)?\]|[\p{L}\p{N}_.-]+)(?::(\d{1,5}))?$/iu;
 
 /**
- * Parses `kindred://host[:port],...`, `kindreds://host[:port],...` or `host:port,...`. In a URL, the port defaults to 7400. Throws
- * TypeError. The message never includes user information or a query, because either could contain a secret.
+ * Parses `kindred://host[:port],...`, `kindreds://host[:port],...` or `host:port,...`. In a URL, the port defaults to 7400, and the query
+ * can set `region` and `failover`. Throws TypeError. The message never includes user information or a query, because either could contain a secret.
  */
-export function parseUrl(text: string): ParsedUrl {
+export function parseUrl(url: string): ParsedUrl {
+  const [, text = url, query] =
+    /^(.*:\/\/.*)\?((?:region|failover)=[\w.,-]+(?:&(?:region|failover)=[\w.,-]+)?)\s*$/s.exec(url) ?? [];
   if (/[@?#]/.test(text)) {
     throw new TypeError(
-      'a Kindred URL cannot contain user information, a query or a fragment; to authenticate, use the token option or KINDRED_TOKEN',
+      'a Kindred URL cannot contain user information, a fragment, or a query other than ?region=eu&failover=us; to authenticate, use the token option or KINDRED_TOKEN',
     );
   }
   const [, scheme, rest = ''] = /^(?:([a-z][a-z0-9+.-]*):\/\/)?(.*)$/is.exec(text.trim()) ?? [];
@@ -27,7 +31,11 @@ export function parseUrl(text: string): ParsedUrl {
   const hosts = scheme === undefined ? rest : rest.replace(/\/$/, '');
   if (hosts.includes('/'))
     throw new TypeError('a Kindred URL cannot contain a path; use a URL such as kindred://a:7400,b:7400');
+  const parameters = new URLSearchParams(query);
+  const [region, failover] = ['region', 'failover'].map((name) => parameters.getAll(name).join(','));
   return {
+    ...(region && { region }),
+    ...(failover && { failover: failover.split(',') }),
     endpoints: hosts.split(',').map((address) => endpointOf(address.trim(), scheme !== undefined)),
     isTls: scheme?.toLowerCase() === 'kindreds',
   };

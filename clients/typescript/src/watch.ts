@@ -12,13 +12,15 @@ import {
 } from './found-key.ts';
 import { GetResponse } from './gen/kindred/v1/kv.ts';
 import type { WatchRequest, KeyChange as WireChange } from './gen/kindred/v1/watch.ts';
-import { type Key, wireKey } from './options.ts';
+import { type ConsistencyLevel, type Key, wireKey, wireLevel } from './options.ts';
 import { resumedStream, type StreamCalls, type StreamOptions } from './resumed-stream.ts';
 
 /** Options for a watch. Without a key or a range, it covers the whole bucket or group. */
 export interface WatchOptions extends KeyRange, StreamOptions {
   /** Watches only this key. Mutually exclusive with a range. */
   readonly key?: Key | undefined;
+  /** The level of the reads that `synced` refers to. It matters only with regions. Default: the bucket's read level. */
+  readonly consistency?: ConsistencyLevel | undefined;
   /** Delivers the current state of every key at the start and after each gap. Default: false. */
   readonly includeCurrent?: boolean | undefined;
   /** Delivers each value without its `data` bytes. */
@@ -54,7 +56,7 @@ export class KeyChange extends FoundKey {
  * - `gap`: the watch may have missed changes. With `includeCurrent`, the watch then redelivers every existing key. A key that
  *   isn't redelivered before `synced` no longer exists. Without `includeCurrent`, reread the keys after `synced`.
  * - `synced`: sent once when the watch has started, and once after each gap. If a write happened before this event and the watch
- *   didn't deliver it, every read at QUORUM sees that write.
+ *   didn't deliver it, every quorum read at the watch's level sees that write.
  */
 export type WatchEvent = KeyChange | { readonly kind: 'gap' } | { readonly kind: 'synced' };
 
@@ -79,6 +81,7 @@ export class Watch implements AsyncIterable<WatchEvent> {
       resumeToken: tokenBytes(resumeToken),
       includeCurrent,
       omitData,
+      consistency: options.consistency && wireLevel('consistency', options.consistency),
     }));
   }
 

@@ -24,6 +24,7 @@ import {
 import { OperationServiceDefinition, type StartDeleteResponse } from '../../src/gen/kindred/v1/operation.ts';
 import {
   type GetPlacementResponse,
+  type GetTopologyResponse,
   TopologyServiceDefinition,
   type WatchTopologyResponse,
 } from '../../src/gen/kindred/v1/topology.ts';
@@ -54,6 +55,7 @@ export interface Behavior {
   readonly scan?: (request: ScanRequest, context: CallContext) => AsyncIterable<ScanResponse>;
   readonly watch?: (request: WatchRequest, context: CallContext) => AsyncIterable<WatchResponse>;
   readonly startDelete?: () => Promise<StartDeleteResponse>;
+  readonly getTopology?: () => Promise<GetTopologyResponse>;
   readonly getPlacement?: () => Promise<GetPlacementResponse>;
   readonly watchTopology?: () => AsyncIterable<WatchTopologyResponse>;
 }
@@ -91,7 +93,7 @@ export class FakeNode {
       { startDelete: behavior.startDelete ?? rejectAll },
     );
     server.add(TopologyServiceDefinition, {
-      getTopology: rejectAll,
+      getTopology: behavior.getTopology ?? rejectAll,
       locate: rejectAll,
       getPlacement: behavior.getPlacement ?? rejectAll,
       watchTopology: behavior.watchTopology ?? rejectAll,

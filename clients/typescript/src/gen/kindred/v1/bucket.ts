@@ -130,6 +130,21 @@ export interface Bucket {
     | undefined;
   /** The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting. */
   maxValueBytes: number;
+  /**
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   */
+  copies: { [key: string]: number };
+  /**
+   * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+   * cluster has no regions.
+   */
+  leaderRegion: string;
+}
+
+export interface Bucket_CopiesEntry {
+  key: string;
+  value: number;
 }
 
 /** A request for one bucket. */
@@ -174,6 +189,8 @@ function createBaseBucket(): Bucket {
     maxSiblings: 0,
     defaultTtl: undefined,
     maxValueBytes: 0,
+    copies: {},
+    leaderRegion: "",
   };
 }
 
@@ -214,6 +231,12 @@ export const Bucket: MessageFns<Bucket> = {
     }
     if (message.maxValueBytes !== 0) {
       writer.uint32(136).uint64(message.maxValueBytes);
+    }
+    globalThis.Object.entries(message.copies).forEach(([key, value]: [string, number]) => {
+      Bucket_CopiesEntry.encode({ key: key as any, value }, writer.uint32(162).fork()).join();
+    });
+    if (message.leaderRegion !== "") {
+      writer.uint32(170).string(message.leaderRegion);
     }
     return writer;
   },
@@ -327,6 +350,25 @@ export const Bucket: MessageFns<Bucket> = {
             message.maxValueBytes = longToNumber(reader.uint64());
             continue;
           }
+          case 20: {
+            if (tag !== 162) {
+              break;
+            }
+
+            const entry20 = Bucket_CopiesEntry.decode(reader, reader.uint32());
+            if (entry20.value !== undefined) {
+              message.copies[entry20.key] = entry20.value;
+            }
+            continue;
+          }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.leaderRegion = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -393,6 +435,25 @@ export const Bucket: MessageFns<Bucket> = {
         : isSet(object.max_value_bytes)
         ? globalThis.Number(object.max_value_bytes)
         : 0,
+      copies: isObject(object.copies)
+        ? (globalThis.Object.entries(object.copies) as [string, any][]).reduce(
+          (acc: { [key: string]: number }, [key, value]: [string, any]) => {
+            globalThis.Object.defineProperty(acc, key, {
+              value: globalThis.Number(value),
+              enumerable: true,
+              configurable: true,
+              writable: true,
+            });
+            return acc;
+          },
+          {},
+        )
+        : {},
+      leaderRegion: isSet(object.leaderRegion)
+        ? globalThis.String(object.leaderRegion)
+        : isSet(object.leader_region)
+        ? globalThis.String(object.leader_region)
+        : "",
     };
   },
 
@@ -434,6 +495,18 @@ export const Bucket: MessageFns<Bucket> = {
     if (message.maxValueBytes !== 0) {
       obj.maxValueBytes = Math.round(message.maxValueBytes);
     }
+    if (message.copies) {
+      const entries = globalThis.Object.entries(message.copies) as [string, number][];
+      if (entries.length > 0) {
+        obj.copies = {};
+        entries.forEach(([k, v]) => {
+          obj.copies[k] = Math.round(v);
+        });
+      }
+    }
+    if (message.leaderRegion !== "") {
+      obj.leaderRegion = message.leaderRegion;
+    }
     return obj;
   },
 
@@ -456,6 +529,101 @@ export const Bucket: MessageFns<Bucket> = {
       ? Duration.fromPartial(object.defaultTtl)
       : undefined;
     message.maxValueBytes = object.maxValueBytes ?? 0;
+    message.copies = (globalThis.Object.entries(object.copies ?? {}) as [string, number][]).reduce(
+      (acc: { [key: string]: number }, [key, value]: [string, number]) => {
+        if (value !== undefined) {
+          acc[key] = globalThis.Number(value);
+        }
+        return acc;
+      },
+      {},
+    );
+    message.leaderRegion = object.leaderRegion ?? "";
+    return message;
+  },
+};
+
+function createBaseBucket_CopiesEntry(): Bucket_CopiesEntry {
+  return { key: "", value: 0 };
+}
+
+export const Bucket_CopiesEntry: MessageFns<Bucket_CopiesEntry> = {
+  encode(message: Bucket_CopiesEntry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== "") {
+      writer.uint32(10).string(message.key);
+    }
+    if (message.value !== 0) {
+      writer.uint32(16).uint32(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Bucket_CopiesEntry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBucket_CopiesEntry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.value = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): Bucket_CopiesEntry {
+    return {
+      key: isSet(object.key) ? globalThis.String(object.key) : "",
+      value: isSet(object.value) ? globalThis.Number(object.value) : 0,
+    };
+  },
+
+  toJSON(message: Bucket_CopiesEntry): unknown {
+    const obj: any = {};
+    if (message.key !== "") {
+      obj.key = message.key;
+    }
+    if (message.value !== 0) {
+      obj.value = Math.round(message.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<Bucket_CopiesEntry>): Bucket_CopiesEntry {
+    return Bucket_CopiesEntry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Bucket_CopiesEntry>): Bucket_CopiesEntry {
+    const message = createBaseBucket_CopiesEntry();
+    message.key = object.key ?? "";
+    message.value = object.value ?? 0;
     return message;
   },
 };
@@ -843,6 +1011,10 @@ function longToNumber(int64: { toString(): string }): number {
     throw new globalThis.Error("Value is smaller than Number.MIN_SAFE_INTEGER");
   }
   return num;
+}
+
+function isObject(value: any): boolean {
+  return typeof value === "object" && value !== null;
 }
 
 function isSet(value: any): boolean {

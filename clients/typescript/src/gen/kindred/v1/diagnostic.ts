@@ -9,7 +9,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Duration } from "../../google/protobuf/duration.ts";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
-import { Node, NodeState, nodeStateFromJSON, nodeStateToJSON } from "./topology.ts";
+import { Node, NodeState, nodeStateFromJSON, nodeStateToJSON, RegionStatus } from "./topology.ts";
 import { ItemStatus, Key, VectorClock, Version } from "./types.ts";
 
 export const protobufPackage = "kindred.v1";
@@ -96,6 +96,8 @@ export interface GetNodeStatusResponse {
    * problems.
    */
   alarms: string[];
+  /** The node's region and replication lag. It is unset if the cluster has no regions. */
+  regionStatus?: RegionStatus | undefined;
 }
 
 export interface GetNodeStatusResponse_GaugesEntry {
@@ -164,6 +166,8 @@ export interface MemberHealth {
   diskFreeBytes: number;
   /** The approximate size of the stored data. The member measures it at most every ten seconds. */
   dataBytes: number;
+  /** The member's region and replication lag. It is unset if the cluster has no regions. */
+  regionStatus?: RegionStatus | undefined;
 }
 
 export interface MemberHealth_GaugesEntry {
@@ -799,7 +803,7 @@ export const GetNodeStatusRequest: MessageFns<GetNodeStatusRequest> = {
 };
 
 function createBaseGetNodeStatusResponse(): GetNodeStatusResponse {
-  return { node: undefined, gauges: {}, alarms: [] };
+  return { node: undefined, gauges: {}, alarms: [], regionStatus: undefined };
 }
 
 export const GetNodeStatusResponse: MessageFns<GetNodeStatusResponse> = {
@@ -812,6 +816,9 @@ export const GetNodeStatusResponse: MessageFns<GetNodeStatusResponse> = {
     });
     for (const v of message.alarms) {
       writer.uint32(26).string(v!);
+    }
+    if (message.regionStatus !== undefined) {
+      RegionStatus.encode(message.regionStatus, writer.uint32(34).fork()).join();
     }
     return writer;
   },
@@ -856,6 +863,14 @@ export const GetNodeStatusResponse: MessageFns<GetNodeStatusResponse> = {
             message.alarms.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.regionStatus = RegionStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -886,6 +901,11 @@ export const GetNodeStatusResponse: MessageFns<GetNodeStatusResponse> = {
         )
         : {},
       alarms: globalThis.Array.isArray(object?.alarms) ? object.alarms.map((e: any) => globalThis.String(e)) : [],
+      regionStatus: isSet(object.regionStatus)
+        ? RegionStatus.fromJSON(object.regionStatus)
+        : isSet(object.region_status)
+        ? RegionStatus.fromJSON(object.region_status)
+        : undefined,
     };
   },
 
@@ -906,6 +926,9 @@ export const GetNodeStatusResponse: MessageFns<GetNodeStatusResponse> = {
     if (message.alarms?.length) {
       obj.alarms = message.alarms;
     }
+    if (message.regionStatus !== undefined) {
+      obj.regionStatus = RegionStatus.toJSON(message.regionStatus);
+    }
     return obj;
   },
 
@@ -925,6 +948,9 @@ export const GetNodeStatusResponse: MessageFns<GetNodeStatusResponse> = {
       {},
     );
     message.alarms = object.alarms?.map((e) => e) || [];
+    message.regionStatus = (object.regionStatus !== undefined && object.regionStatus !== null)
+      ? RegionStatus.fromPartial(object.regionStatus)
+      : undefined;
     return message;
   },
 };
@@ -1193,6 +1219,7 @@ function createBaseMemberHealth(): MemberHealth {
     diskTotalBytes: 0,
     diskFreeBytes: 0,
     dataBytes: 0,
+    regionStatus: undefined,
   };
 }
 
@@ -1236,6 +1263,9 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     }
     if (message.dataBytes !== 0) {
       writer.uint32(104).uint64(message.dataBytes);
+    }
+    if (message.regionStatus !== undefined) {
+      RegionStatus.encode(message.regionStatus, writer.uint32(114).fork()).join();
     }
     return writer;
   },
@@ -1360,6 +1390,14 @@ export const MemberHealth: MessageFns<MemberHealth> = {
             message.dataBytes = longToNumber(reader.uint64());
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.regionStatus = RegionStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1426,6 +1464,11 @@ export const MemberHealth: MessageFns<MemberHealth> = {
         : isSet(object.data_bytes)
         ? globalThis.Number(object.data_bytes)
         : 0,
+      regionStatus: isSet(object.regionStatus)
+        ? RegionStatus.fromJSON(object.regionStatus)
+        : isSet(object.region_status)
+        ? RegionStatus.fromJSON(object.region_status)
+        : undefined,
     };
   },
 
@@ -1476,6 +1519,9 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     if (message.dataBytes !== 0) {
       obj.dataBytes = Math.round(message.dataBytes);
     }
+    if (message.regionStatus !== undefined) {
+      obj.regionStatus = RegionStatus.toJSON(message.regionStatus);
+    }
     return obj;
   },
 
@@ -1515,6 +1561,9 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     message.diskTotalBytes = object.diskTotalBytes ?? 0;
     message.diskFreeBytes = object.diskFreeBytes ?? 0;
     message.dataBytes = object.dataBytes ?? 0;
+    message.regionStatus = (object.regionStatus !== undefined && object.regionStatus !== null)
+      ? RegionStatus.fromPartial(object.regionStatus)
+      : undefined;
     return message;
   },
 };

@@ -711,8 +711,9 @@ export interface GetWriteOutcomeRequest {
   /** The request ID of the write, exactly 16 bytes. Required. */
   requestId: Uint8Array;
   /**
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    */
   options: ReadOptions | undefined;
 }

@@ -7,6 +7,7 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
+import { Duration } from "../../google/protobuf/duration.ts";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { ItemStatus, KeyRange } from "./types.ts";
 
@@ -50,7 +51,15 @@ export interface StartDeleteRequest {
    * `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
    * deletes keys regardless of when they were written.
    */
-  writtenBefore: Timestamp | undefined;
+  writtenBefore:
+    | Timestamp
+    | undefined;
+  /**
+   * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
+   */
+  local?: boolean | undefined;
 }
 
 /** The result of starting a range deletion. */
@@ -59,11 +68,31 @@ export interface StartDeleteResponse {
   operation: LongRunning | undefined;
 }
 
+/** A request to start a barrier. */
+export interface StartBarrierRequest {
+  /** The region that must catch up. Required. */
+  region: string;
+  /**
+   * The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
+   * each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
+   * and promises nothing about the skipped members' own data. Default: none.
+   */
+  withoutNodeIds: string[];
+  /** How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes. */
+  timeout: Duration | undefined;
+}
+
+/** The result of starting a barrier. */
+export interface StartBarrierResponse {
+  /** The new operation. */
+  operation: LongRunning | undefined;
+}
+
 /** An operation that runs in the background. */
 export interface LongRunning {
   /** The ID of the operation, which is unique on its node. */
   id: string;
-  /** The kind of operation: `repair` or `delete`. */
+  /** The kind of operation: `repair`, `delete` or `barrier`. */
   kind: string;
   /** The state of the operation. */
   state: LongRunning_State;
@@ -86,6 +115,10 @@ export interface LongRunning {
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    */
   counters: { [key: string]: number };
   /** Why the operation failed. It is unset unless the operation failed. */
@@ -405,7 +438,14 @@ export const StartRepairResponse: MessageFns<StartRepairResponse> = {
 };
 
 function createBaseStartDeleteRequest(): StartDeleteRequest {
-  return { range: undefined, wholeBucket: false, dryRun: false, keysPerSecondMax: 0, writtenBefore: undefined };
+  return {
+    range: undefined,
+    wholeBucket: false,
+    dryRun: false,
+    keysPerSecondMax: 0,
+    writtenBefore: undefined,
+    local: undefined,
+  };
 }
 
 export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
@@ -424,6 +464,9 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
     }
     if (message.writtenBefore !== undefined) {
       Timestamp.encode(message.writtenBefore, writer.uint32(42).fork()).join();
+    }
+    if (message.local !== undefined) {
+      writer.uint32(48).bool(message.local);
     }
     return writer;
   },
@@ -481,6 +524,14 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
             message.writtenBefore = Timestamp.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.local = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -516,6 +567,7 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
         : isSet(object.written_before)
         ? fromJsonTimestamp(object.written_before)
         : undefined,
+      local: isSet(object.local) ? globalThis.Boolean(object.local) : undefined,
     };
   },
 
@@ -536,6 +588,9 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
     if (message.writtenBefore !== undefined) {
       obj.writtenBefore = fromTimestamp(message.writtenBefore).toISOString();
     }
+    if (message.local !== undefined) {
+      obj.local = message.local;
+    }
     return obj;
   },
 
@@ -553,6 +608,7 @@ export const StartDeleteRequest: MessageFns<StartDeleteRequest> = {
     message.writtenBefore = (object.writtenBefore !== undefined && object.writtenBefore !== null)
       ? Timestamp.fromPartial(object.writtenBefore)
       : undefined;
+    message.local = object.local ?? undefined;
     return message;
   },
 };
@@ -619,6 +675,182 @@ export const StartDeleteResponse: MessageFns<StartDeleteResponse> = {
   },
   fromPartial(object: DeepPartial<StartDeleteResponse>): StartDeleteResponse {
     const message = createBaseStartDeleteResponse();
+    message.operation = (object.operation !== undefined && object.operation !== null)
+      ? LongRunning.fromPartial(object.operation)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseStartBarrierRequest(): StartBarrierRequest {
+  return { region: "", withoutNodeIds: [], timeout: undefined };
+}
+
+export const StartBarrierRequest: MessageFns<StartBarrierRequest> = {
+  encode(message: StartBarrierRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.region !== "") {
+      writer.uint32(10).string(message.region);
+    }
+    for (const v of message.withoutNodeIds) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.timeout !== undefined) {
+      Duration.encode(message.timeout, writer.uint32(26).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartBarrierRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartBarrierRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.withoutNodeIds.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.timeout = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): StartBarrierRequest {
+    return {
+      region: isSet(object.region) ? globalThis.String(object.region) : "",
+      withoutNodeIds: globalThis.Array.isArray(object?.withoutNodeIds)
+        ? object.withoutNodeIds.map((e: any) => globalThis.String(e))
+        : globalThis.Array.isArray(object?.without_node_ids)
+        ? object.without_node_ids.map((e: any) => globalThis.String(e))
+        : [],
+      timeout: isSet(object.timeout) ? Duration.fromJSON(object.timeout) : undefined,
+    };
+  },
+
+  toJSON(message: StartBarrierRequest): unknown {
+    const obj: any = {};
+    if (message.region !== "") {
+      obj.region = message.region;
+    }
+    if (message.withoutNodeIds?.length) {
+      obj.withoutNodeIds = message.withoutNodeIds;
+    }
+    if (message.timeout !== undefined) {
+      obj.timeout = Duration.toJSON(message.timeout);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<StartBarrierRequest>): StartBarrierRequest {
+    return StartBarrierRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StartBarrierRequest>): StartBarrierRequest {
+    const message = createBaseStartBarrierRequest();
+    message.region = object.region ?? "";
+    message.withoutNodeIds = object.withoutNodeIds?.map((e) => e) || [];
+    message.timeout = (object.timeout !== undefined && object.timeout !== null)
+      ? Duration.fromPartial(object.timeout)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseStartBarrierResponse(): StartBarrierResponse {
+  return { operation: undefined };
+}
+
+export const StartBarrierResponse: MessageFns<StartBarrierResponse> = {
+  encode(message: StartBarrierResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.operation !== undefined) {
+      LongRunning.encode(message.operation, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StartBarrierResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStartBarrierResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.operation = LongRunning.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): StartBarrierResponse {
+    return { operation: isSet(object.operation) ? LongRunning.fromJSON(object.operation) : undefined };
+  },
+
+  toJSON(message: StartBarrierResponse): unknown {
+    const obj: any = {};
+    if (message.operation !== undefined) {
+      obj.operation = LongRunning.toJSON(message.operation);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<StartBarrierResponse>): StartBarrierResponse {
+    return StartBarrierResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<StartBarrierResponse>): StartBarrierResponse {
+    const message = createBaseStartBarrierResponse();
     message.operation = (object.operation !== undefined && object.operation !== null)
       ? LongRunning.fromPartial(object.operation)
       : undefined;
@@ -1609,6 +1841,20 @@ export const OperationServiceDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+     * is unreachable, the operation fails, and its error names the member.
+     */
+    startBarrier: {
+      name: "StartBarrier",
+      requestType: StartBarrierRequest as typeof StartBarrierRequest,
+      requestStream: false,
+      responseType: StartBarrierResponse as typeof StartBarrierResponse,
+      responseStream: false,
+      options: {},
+    },
     /** Returns one operation. */
     getOperation: {
       name: "GetOperation",
@@ -1672,6 +1918,16 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
     request: StartDeleteRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<StartDeleteResponse>>;
+  /**
+   * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+   * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+   * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+   * is unreachable, the operation fails, and its error names the member.
+   */
+  startBarrier(
+    request: StartBarrierRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<StartBarrierResponse>>;
   /** Returns one operation. */
   getOperation(
     request: GetOperationRequest,
@@ -1718,6 +1974,16 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<StartDeleteRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<StartDeleteResponse>;
+  /**
+   * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+   * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+   * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+   * is unreachable, the operation fails, and its error names the member.
+   */
+  startBarrier(
+    request: DeepPartial<StartBarrierRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<StartBarrierResponse>;
   /** Returns one operation. */
   getOperation(
     request: DeepPartial<GetOperationRequest>,

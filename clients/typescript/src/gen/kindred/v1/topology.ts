@@ -84,7 +84,7 @@ export interface Node {
   id: string;
   /** The gRPC address for clients, as `host:port`. */
   address: string;
-  /** The data center of the node. It is empty if none is configured. */
+  /** The region of the node. It is empty if the cluster has no regions. */
   datacenter: string;
   /**
    * The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
@@ -166,7 +166,39 @@ export interface GetTopologyRequest {
 /** The requested topology. */
 export interface GetTopologyResponse {
   /** The current topology. */
-  topology: Topology | undefined;
+  topology:
+    | Topology
+    | undefined;
+  /**
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   */
+  regionStatus?: RegionStatus | undefined;
+}
+
+/** A node's region, and how far the node may be behind the other regions. */
+export interface RegionStatus {
+  /** The region of the node. */
+  region: string;
+  /**
+   * One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
+   * covers all writes at quorum levels. The list is empty if the node stores no keys.
+   */
+  lags: RegionLag[];
+  /** Whether the node is ready for requests, as its readiness check reports. */
+  ready: boolean;
+}
+
+/** An upper bound on how far a node is behind a region. */
+export interface RegionLag {
+  /** The source region. */
+  fromRegion: string;
+  /**
+   * For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
+   * this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
+   * yet, for example after a restart. Treat an unset value as infinite.
+   */
+  lag: Duration | undefined;
 }
 
 /** A request to watch the topology. */
@@ -208,6 +240,8 @@ export interface ReplicaPlace {
   home: boolean;
   /** The state of the node as the responding node sees it. */
   state: NodeState;
+  /** The node's region. It is unset if the cluster has no regions. */
+  region?: string | undefined;
 }
 
 /** A request for the placement table of one bucket. */
@@ -217,6 +251,12 @@ export interface GetPlacementRequest {
    * bucket.
    */
   bucket: string;
+  /**
+   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+   * bucket always covers all regions. Default: false.
+   */
+  allRegions?: boolean | undefined;
 }
 
 /** The placement table of one bucket. */
@@ -225,7 +265,7 @@ export interface GetPlacementResponse {
   topologyEpoch: number;
   /**
    * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-   * node.
+   * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
    */
   hash: string;
   /**
@@ -233,9 +273,9 @@ export interface GetPlacementResponse {
    * 2^`partition_bits` partitions.
    */
   partitionBits: number;
-  /** The replication factor (N), at least 1. */
+  /** The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty. */
   replication: number;
-  /** All nodes, sorted by ID. */
+  /** All nodes in the regions that the table covers, sorted by ID. */
   nodes: PlacementNode[];
   /**
    * The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
@@ -250,6 +290,8 @@ export interface PlacementNode {
   id: string;
   /** The gRPC address for clients, as `host:port`. */
   address: string;
+  /** The node's region. It is unset if the cluster has no regions. */
+  region?: string | undefined;
 }
 
 function createBaseNode(): Node {
@@ -803,13 +845,16 @@ export const GetTopologyRequest: MessageFns<GetTopologyRequest> = {
 };
 
 function createBaseGetTopologyResponse(): GetTopologyResponse {
-  return { topology: undefined };
+  return { topology: undefined, regionStatus: undefined };
 }
 
 export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
   encode(message: GetTopologyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.topology !== undefined) {
       Topology.encode(message.topology, writer.uint32(10).fork()).join();
+    }
+    if (message.regionStatus !== undefined) {
+      RegionStatus.encode(message.regionStatus, writer.uint32(18).fork()).join();
     }
     return writer;
   },
@@ -835,6 +880,14 @@ export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
             message.topology = Topology.decode(reader, reader.uint32());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.regionStatus = RegionStatus.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -848,13 +901,23 @@ export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
   },
 
   fromJSON(object: any): GetTopologyResponse {
-    return { topology: isSet(object.topology) ? Topology.fromJSON(object.topology) : undefined };
+    return {
+      topology: isSet(object.topology) ? Topology.fromJSON(object.topology) : undefined,
+      regionStatus: isSet(object.regionStatus)
+        ? RegionStatus.fromJSON(object.regionStatus)
+        : isSet(object.region_status)
+        ? RegionStatus.fromJSON(object.region_status)
+        : undefined,
+    };
   },
 
   toJSON(message: GetTopologyResponse): unknown {
     const obj: any = {};
     if (message.topology !== undefined) {
       obj.topology = Topology.toJSON(message.topology);
+    }
+    if (message.regionStatus !== undefined) {
+      obj.regionStatus = RegionStatus.toJSON(message.regionStatus);
     }
     return obj;
   },
@@ -867,6 +930,199 @@ export const GetTopologyResponse: MessageFns<GetTopologyResponse> = {
     message.topology = (object.topology !== undefined && object.topology !== null)
       ? Topology.fromPartial(object.topology)
       : undefined;
+    message.regionStatus = (object.regionStatus !== undefined && object.regionStatus !== null)
+      ? RegionStatus.fromPartial(object.regionStatus)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRegionStatus(): RegionStatus {
+  return { region: "", lags: [], ready: false };
+}
+
+export const RegionStatus: MessageFns<RegionStatus> = {
+  encode(message: RegionStatus, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.region !== "") {
+      writer.uint32(10).string(message.region);
+    }
+    for (const v of message.lags) {
+      RegionLag.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.ready !== false) {
+      writer.uint32(24).bool(message.ready);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionStatus {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionStatus();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.lags.push(RegionLag.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.ready = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionStatus {
+    return {
+      region: isSet(object.region) ? globalThis.String(object.region) : "",
+      lags: globalThis.Array.isArray(object?.lags) ? object.lags.map((e: any) => RegionLag.fromJSON(e)) : [],
+      ready: isSet(object.ready) ? globalThis.Boolean(object.ready) : false,
+    };
+  },
+
+  toJSON(message: RegionStatus): unknown {
+    const obj: any = {};
+    if (message.region !== "") {
+      obj.region = message.region;
+    }
+    if (message.lags?.length) {
+      obj.lags = message.lags.map((e) => RegionLag.toJSON(e));
+    }
+    if (message.ready !== false) {
+      obj.ready = message.ready;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionStatus>): RegionStatus {
+    return RegionStatus.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionStatus>): RegionStatus {
+    const message = createBaseRegionStatus();
+    message.region = object.region ?? "";
+    message.lags = object.lags?.map((e) => RegionLag.fromPartial(e)) || [];
+    message.ready = object.ready ?? false;
+    return message;
+  },
+};
+
+function createBaseRegionLag(): RegionLag {
+  return { fromRegion: "", lag: undefined };
+}
+
+export const RegionLag: MessageFns<RegionLag> = {
+  encode(message: RegionLag, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.fromRegion !== "") {
+      writer.uint32(10).string(message.fromRegion);
+    }
+    if (message.lag !== undefined) {
+      Duration.encode(message.lag, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RegionLag {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRegionLag();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.fromRegion = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.lag = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RegionLag {
+    return {
+      fromRegion: isSet(object.fromRegion)
+        ? globalThis.String(object.fromRegion)
+        : isSet(object.from_region)
+        ? globalThis.String(object.from_region)
+        : "",
+      lag: isSet(object.lag) ? Duration.fromJSON(object.lag) : undefined,
+    };
+  },
+
+  toJSON(message: RegionLag): unknown {
+    const obj: any = {};
+    if (message.fromRegion !== "") {
+      obj.fromRegion = message.fromRegion;
+    }
+    if (message.lag !== undefined) {
+      obj.lag = Duration.toJSON(message.lag);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RegionLag>): RegionLag {
+    return RegionLag.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RegionLag>): RegionLag {
+    const message = createBaseRegionLag();
+    message.fromRegion = object.fromRegion ?? "";
+    message.lag = (object.lag !== undefined && object.lag !== null) ? Duration.fromPartial(object.lag) : undefined;
     return message;
   },
 };
@@ -1188,7 +1444,7 @@ export const LocateResponse: MessageFns<LocateResponse> = {
 };
 
 function createBaseReplicaPlace(): ReplicaPlace {
-  return { nodeId: "", home: false, state: 0 };
+  return { nodeId: "", home: false, state: 0, region: undefined };
 }
 
 export const ReplicaPlace: MessageFns<ReplicaPlace> = {
@@ -1201,6 +1457,9 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
     }
     if (message.state !== 0) {
       writer.uint32(24).int32(message.state);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(34).string(message.region);
     }
     return writer;
   },
@@ -1242,6 +1501,14 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
             message.state = reader.int32() as any;
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1263,6 +1530,7 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
         : "",
       home: isSet(object.home) ? globalThis.Boolean(object.home) : false,
       state: isSet(object.state) ? nodeStateFromJSON(object.state) : 0,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -1277,6 +1545,9 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
     if (message.state !== 0) {
       obj.state = nodeStateToJSON(message.state);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -1288,18 +1559,22 @@ export const ReplicaPlace: MessageFns<ReplicaPlace> = {
     message.nodeId = object.nodeId ?? "";
     message.home = object.home ?? false;
     message.state = object.state ?? 0;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
 
 function createBaseGetPlacementRequest(): GetPlacementRequest {
-  return { bucket: "" };
+  return { bucket: "", allRegions: undefined };
 }
 
 export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
   encode(message: GetPlacementRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.bucket !== "") {
       writer.uint32(10).string(message.bucket);
+    }
+    if (message.allRegions !== undefined) {
+      writer.uint32(16).bool(message.allRegions);
     }
     return writer;
   },
@@ -1325,6 +1600,14 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
             message.bucket = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.allRegions = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1338,13 +1621,23 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
   },
 
   fromJSON(object: any): GetPlacementRequest {
-    return { bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "" };
+    return {
+      bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
+      allRegions: isSet(object.allRegions)
+        ? globalThis.Boolean(object.allRegions)
+        : isSet(object.all_regions)
+        ? globalThis.Boolean(object.all_regions)
+        : undefined,
+    };
   },
 
   toJSON(message: GetPlacementRequest): unknown {
     const obj: any = {};
     if (message.bucket !== "") {
       obj.bucket = message.bucket;
+    }
+    if (message.allRegions !== undefined) {
+      obj.allRegions = message.allRegions;
     }
     return obj;
   },
@@ -1355,6 +1648,7 @@ export const GetPlacementRequest: MessageFns<GetPlacementRequest> = {
   fromPartial(object: DeepPartial<GetPlacementRequest>): GetPlacementRequest {
     const message = createBaseGetPlacementRequest();
     message.bucket = object.bucket ?? "";
+    message.allRegions = object.allRegions ?? undefined;
     return message;
   },
 };
@@ -1531,7 +1825,7 @@ export const GetPlacementResponse: MessageFns<GetPlacementResponse> = {
 };
 
 function createBasePlacementNode(): PlacementNode {
-  return { id: "", address: "" };
+  return { id: "", address: "", region: undefined };
 }
 
 export const PlacementNode: MessageFns<PlacementNode> = {
@@ -1541,6 +1835,9 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     }
     if (message.address !== "") {
       writer.uint32(18).string(message.address);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(26).string(message.region);
     }
     return writer;
   },
@@ -1574,6 +1871,14 @@ export const PlacementNode: MessageFns<PlacementNode> = {
             message.address = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1590,6 +1895,7 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     return {
       id: isSet(object.id) ? globalThis.String(object.id) : "",
       address: isSet(object.address) ? globalThis.String(object.address) : "",
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -1601,6 +1907,9 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     if (message.address !== "") {
       obj.address = message.address;
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -1611,6 +1920,7 @@ export const PlacementNode: MessageFns<PlacementNode> = {
     const message = createBasePlacementNode();
     message.id = object.id ?? "";
     message.address = object.address ?? "";
+    message.region = object.region ?? undefined;
     return message;
   },
 };

@@ -21,8 +21,10 @@ export const protobufFileName = "kindred/v1/types.proto";
  * both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
  * (`INVALID_REQUEST`).
  *
- * Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
- * `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
+ * In a cluster with regions, N is the total over all regions. The region of a request is that of the node that the
+ * client called. The request's local replicas are the key's replicas in that region, or all of its replicas if the
+ * region has none. In a cluster without regions, `LOCAL_ONE` is the same as `ONE`, and both `LOCAL_QUORUM` and
+ * `EACH_QUORUM` are the same as `QUORUM`.
  */
 export const ConsistencyLevel = {
   /** CONSISTENCY_LEVEL_UNSPECIFIED - Uses `Bucket.default_read` or `Bucket.default_write`. */
@@ -45,11 +47,18 @@ export const ConsistencyLevel = {
   CONSISTENCY_LEVEL_QUORUM: 5,
   /** CONSISTENCY_LEVEL_ALL - All N replicas. */
   CONSISTENCY_LEVEL_ALL: 6,
-  /** CONSISTENCY_LEVEL_LOCAL_ONE - One replica in the coordinator's data center. */
+  /** CONSISTENCY_LEVEL_LOCAL_ONE - One of the local replicas. */
   CONSISTENCY_LEVEL_LOCAL_ONE: 7,
-  /** CONSISTENCY_LEVEL_LOCAL_QUORUM - A majority of the replicas in the coordinator's data center. */
+  /**
+   * CONSISTENCY_LEVEL_LOCAL_QUORUM - A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+   * don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+   * set `ReadOptions.min_context`.
+   */
   CONSISTENCY_LEVEL_LOCAL_QUORUM: 8,
-  /** CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every data center. */
+  /**
+   * CONSISTENCY_LEVEL_EACH_QUORUM - A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+   * with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
+   */
   CONSISTENCY_LEVEL_EACH_QUORUM: 9,
   /**
    * CONSISTENCY_LEVEL_LINEARIZABLE - The operation takes effect at a single instant between its request and its response. Every operation in a
@@ -976,9 +985,9 @@ export interface ReadOptions {
   /**
    * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
    * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
-   * The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
-   * `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
-   * requirement.
+   * The server queries additional replicas until it finds those writes, first in its own region and then in the others.
+   * If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
+   * state. Default: empty, which imposes no requirement.
    */
   minContext: Uint8Array;
   /** What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`. */
@@ -1050,6 +1059,11 @@ export interface ReadReport {
   coordinator: string;
   /** The map version that determined which replicas were queried. */
   topologyEpoch: number;
+  /**
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   */
+  region?: string | undefined;
 }
 
 /** The replication status of a write at the time of the response. Replication to all N replicas continues afterward. */
@@ -1077,6 +1091,11 @@ export interface WriteReport {
   coordinator: string;
   /** The map version that determined which replicas received the write. */
   topologyEpoch: number;
+  /**
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   */
+  region?: string | undefined;
 }
 
 /**
@@ -1122,6 +1141,11 @@ export interface ErrorDetail {
    * empty.
    */
   field: string;
+  /**
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   */
+  region?: string | undefined;
 }
 
 /** The failure of one replica during a request. */
@@ -2828,6 +2852,7 @@ function createBaseReadReport(): ReadReport {
     repairStarted: false,
     coordinator: "",
     topologyEpoch: 0,
+    region: undefined,
   };
 }
 
@@ -2853,6 +2878,9 @@ export const ReadReport: MessageFns<ReadReport> = {
     }
     if (message.topologyEpoch !== 0) {
       writer.uint32(56).uint64(message.topologyEpoch);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(66).string(message.region);
     }
     return writer;
   },
@@ -2926,6 +2954,14 @@ export const ReadReport: MessageFns<ReadReport> = {
             message.topologyEpoch = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2967,6 +3003,7 @@ export const ReadReport: MessageFns<ReadReport> = {
         : isSet(object.topology_epoch)
         ? globalThis.Number(object.topology_epoch)
         : 0,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -2993,6 +3030,9 @@ export const ReadReport: MessageFns<ReadReport> = {
     if (message.topologyEpoch !== 0) {
       obj.topologyEpoch = Math.round(message.topologyEpoch);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -3008,12 +3048,22 @@ export const ReadReport: MessageFns<ReadReport> = {
     message.repairStarted = object.repairStarted ?? false;
     message.coordinator = object.coordinator ?? "";
     message.topologyEpoch = object.topologyEpoch ?? 0;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
 
 function createBaseWriteReport(): WriteReport {
-  return { achieved: 0, acked: 0, hinted: 0, synced: 0, replayed: false, coordinator: "", topologyEpoch: 0 };
+  return {
+    achieved: 0,
+    acked: 0,
+    hinted: 0,
+    synced: 0,
+    replayed: false,
+    coordinator: "",
+    topologyEpoch: 0,
+    region: undefined,
+  };
 }
 
 export const WriteReport: MessageFns<WriteReport> = {
@@ -3038,6 +3088,9 @@ export const WriteReport: MessageFns<WriteReport> = {
     }
     if (message.topologyEpoch !== 0) {
       writer.uint32(56).uint64(message.topologyEpoch);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(66).string(message.region);
     }
     return writer;
   },
@@ -3111,6 +3164,14 @@ export const WriteReport: MessageFns<WriteReport> = {
             message.topologyEpoch = longToNumber(reader.uint64());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3136,6 +3197,7 @@ export const WriteReport: MessageFns<WriteReport> = {
         : isSet(object.topology_epoch)
         ? globalThis.Number(object.topology_epoch)
         : 0,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -3162,6 +3224,9 @@ export const WriteReport: MessageFns<WriteReport> = {
     if (message.topologyEpoch !== 0) {
       obj.topologyEpoch = Math.round(message.topologyEpoch);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -3177,6 +3242,7 @@ export const WriteReport: MessageFns<WriteReport> = {
     message.replayed = object.replayed ?? false;
     message.coordinator = object.coordinator ?? "";
     message.topologyEpoch = object.topologyEpoch ?? 0;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
@@ -3194,6 +3260,7 @@ function createBaseErrorDetail(): ErrorDetail {
     topologyEpoch: 0,
     context: new Uint8Array(0),
     field: "",
+    region: undefined,
   };
 }
 
@@ -3231,6 +3298,9 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     }
     if (message.field !== "") {
       writer.uint32(90).string(message.field);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(98).string(message.region);
     }
     return writer;
   },
@@ -3336,6 +3406,14 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
             message.field = reader.string();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3379,6 +3457,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
         : 0,
       context: isSet(object.context) ? bytesFromBase64(object.context) : new Uint8Array(0),
       field: isSet(object.field) ? globalThis.String(object.field) : "",
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -3417,6 +3496,9 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     if (message.field !== "") {
       obj.field = message.field;
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -3438,6 +3520,7 @@ export const ErrorDetail: MessageFns<ErrorDetail> = {
     message.topologyEpoch = object.topologyEpoch ?? 0;
     message.context = object.context ?? new Uint8Array(0);
     message.field = object.field ?? "";
+    message.region = object.region ?? undefined;
     return message;
   },
 };

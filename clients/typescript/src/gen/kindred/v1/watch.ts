@@ -9,7 +9,7 @@ import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { CallContext, CallOptions } from "nice-grpc-common";
 import { Timestamp } from "../../google/protobuf/timestamp.ts";
 import { GetResponse } from "./kv.ts";
-import { Key, KeyRange } from "./types.ts";
+import { ConsistencyLevel, consistencyLevelFromJSON, consistencyLevelToJSON, Key, KeyRange } from "./types.ts";
 
 export const protobufPackage = "kindred.v1";
 
@@ -42,6 +42,13 @@ export interface WatchRequest {
   includeCurrent: boolean;
   /** Whether to omit `Value.data`. Default: false. */
   omitData: boolean;
+  /**
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   */
+  consistency?: ConsistencyLevel | undefined;
 }
 
 /** A group of changes, or a heartbeat. */
@@ -60,8 +67,8 @@ export interface WatchResponse {
   /**
    * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
    * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-   * reads or is delivered by the watch.
+   * that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+   * earlier write either appears in those reads or is delivered by the watch.
    */
   synced: boolean;
   /**
@@ -102,7 +109,13 @@ export interface KeyChange {
 }
 
 function createBaseWatchRequest(): WatchRequest {
-  return { target: undefined, resumeToken: new Uint8Array(0), includeCurrent: false, omitData: false };
+  return {
+    target: undefined,
+    resumeToken: new Uint8Array(0),
+    includeCurrent: false,
+    omitData: false,
+    consistency: undefined,
+  };
 }
 
 export const WatchRequest: MessageFns<WatchRequest> = {
@@ -123,6 +136,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.omitData !== false) {
       writer.uint32(40).bool(message.omitData);
+    }
+    if (message.consistency !== undefined) {
+      writer.uint32(48).int32(message.consistency);
     }
     return writer;
   },
@@ -180,6 +196,14 @@ export const WatchRequest: MessageFns<WatchRequest> = {
             message.omitData = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.consistency = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -214,6 +238,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
         : isSet(object.omit_data)
         ? globalThis.Boolean(object.omit_data)
         : false,
+      consistency: isSet(object.consistency) ? consistencyLevelFromJSON(object.consistency) : undefined,
     };
   },
 
@@ -232,6 +257,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.omitData !== false) {
       obj.omitData = message.omitData;
+    }
+    if (message.consistency !== undefined) {
+      obj.consistency = consistencyLevelToJSON(message.consistency);
     }
     return obj;
   },
@@ -258,6 +286,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     message.resumeToken = object.resumeToken ?? new Uint8Array(0);
     message.includeCurrent = object.includeCurrent ?? false;
     message.omitData = object.omitData ?? false;
+    message.consistency = object.consistency ?? undefined;
     return message;
   },
 };
