@@ -113,3 +113,18 @@ tests:
         eval_time: 24h
         exp_samples:
           - { labels: '{alertname="KindredTombstonesOverdue"}', value: 1 }
+
+  - name: a region is cut off, while a node that restarts soon proves its lag again
+    interval: 1m
+    input_series:
+      - { series: 'kindred_region_lag_seconds{job="kindred", instance="u1", from="eu"}', values: '12x4 70+60x10' }
+      - { series: 'kindred_region_lag_seconds{job="kindred", instance="u1", from="us"}', values: '12x15' }
+      - { series: 'kindred_region_lag_seconds{job="kindred", instance="u2", from="eu"}', values: '12x4 Inf Inf Inf Inf' }
+      - { series: 'kindred_region_lag_seconds{job="kindred", instance="u3", from="ap"}', values: '12x2 Inf 12x12' }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[5m])', eval_time: 5m, exp_samples: [] }
+      - expr: count by (alertname, instance, from) (ALERTS{alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - { labels: '{alertname="KindredRegionLags", instance="u1", from="eu"}', value: 1 }
+          - { labels: '{alertname="KindredRegionLags", instance="u2", from="eu"}', value: 1 }

@@ -138,6 +138,17 @@ groups:
             This is normal while a node rebuilds an empty disk or catches up after a long absence. `kindred repair --watch` shows the
             progress. Otherwise, search both nodes' logs for `anti-entropy with`. See docs/operating/monitoring.md.
 
+      - alert: KindredRegionLags
+        expr: max by (job, instance, from) (kindred_region_lag_seconds) > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} may be more than a minute behind the region {{ $labels.from }}."
+          description: >-
+            A failover to this node's region could lose writes, and tombstones accumulate. `kindred status` shows which nodes are
+            unreachable. If all are up, check the bandwidth between the regions. See docs/operating/monitoring.md.
+
       - alert: KindredTombstonesOverdue
         expr: kindred_tombstones{state="overdue"} > 0
         for: 1d

@@ -25,6 +25,7 @@ const commands = {
   status: async () => (await import('./commands/status.ts')).addStatusCommand,
   top: async () => (await import('./commands/top.ts')).addTopCommand,
   cluster: async () => (await import('./commands/cluster.ts')).addClusterCommand,
+  region: async () => (await import('./region/command.ts')).addRegionCommand,
   buckets,
   bucket: buckets,
   put: writes,

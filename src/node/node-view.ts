@@ -110,6 +110,8 @@ export function snapshotOf(
       local_health: peers.healthScore,
       cluster_map: layout.version,
       partitions_led: parts.leaders.count,
+      // Tombstones accumulate while another region is unreachable.
+      ...(layout.region !== undefined && { tombstones: parts.tombstones.collection.counters.indexed }),
     },
     alarms: alarmsOf(parts, config, unreadyReason, (node) => viewOfNode(parts, config, node)),
     regionStatus: regionStatusOf(parts, () => unreadyReason === undefined),

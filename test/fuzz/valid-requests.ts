@@ -199,6 +199,8 @@ function partialOf(method: string, random: SeededRandom, contexts: readonly Uint
       return { bucket: random.pick(['', 'default', 'nobody']), sampleKeys: random.pick([0, 3, 20_000]) };
     case 'StartRepair':
       return { bucket: random.pick(['', 'default', 'nobody']), dryRun: random.percent(70) };
+    case 'StartBarrier':
+      return { region: random.pick(['', 'eu']), withoutNodeIds: random.pick([[], ['n1']]) };
     case 'StartDelete':
       return { range: { prefix: bytesOf(random, random.pick([0, 2])) }, dryRun: random.percent(80) };
     case 'GetOperation':

@@ -64,6 +64,7 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   'DiagnosticService/MeasureDivergence': ['inspect', { sampleKeys: 1 }],
   'OperationService/StartRepair': ['operate', { bucket: 'default', dryRun: true }],
   'OperationService/StartDelete': ['delete', { range: { bucket: '', prefix: Buffer.from('none') } }],
+  'OperationService/StartBarrier': ['operate', { region: 'nowhere' }],
   'OperationService/GetOperation': ['inspect', { id: 'x' }],
   'OperationService/ListOperations': ['inspect'],
   'OperationService/CancelOperation': ['operate', { id: 'x' }],

@@ -17,6 +17,7 @@ import { formatDurationMs, parseDurationMs } from '../output/duration-text.ts';
 import { failureJson, failureText } from '../output/failure-text.ts';
 import { plainTable } from '../output/table.ts';
 import { lineColumns, redrawLine, type Terminal, UsageError, unescaped } from '../output/terminal.ts';
+import { regionTable } from '../region/region-table.ts';
 import { type CommandContext, type CommandRun, clientAction } from '../run-command.ts';
 
 interface StatusFlags extends ConnectionFlags {
@@ -117,12 +118,16 @@ function escapedReport(report: StatusReport): StatusReport {
 }
 
 function statusText(report: StatusReport, colors: Colors, columns: number): string {
-  const { nodes } = report;
+  const regions = [...new Set(report.nodes.flatMap(({ region }) => region ?? []))].sort();
+  const nodes = report.nodes.toSorted(
+    (a, b) => regions.indexOf(a.region ?? '') - regions.indexOf(b.region ?? ''),
+  );
   const up = nodes.filter((node) => node.state === 'up').length;
   const hasCertificates = nodes.some(({ gauges }) => 'certificate_days_left' in gauges);
   const hasLeaders = nodes.some(({ gauges }) => (gauges['partitions_led'] ?? 0) > 0);
   const rows = nodes.map((node) => [
     node.id,
+    ...(regions.length > 0 ? [node.region ?? '-'] : []),
     node.address,
     node.zone,
     colored(node.state, node.state, colors),
@@ -144,8 +149,15 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
   ];
   return [
     `cluster ${report.clusterId}, map version ${report.layoutVersion}: ${up} of ${nodes.length} nodes up, as seen by ${report.seenFrom}\n`,
+    regionTable(regions, nodes, columns),
     plainTable(
-      [...columnNames, ...(hasLeaders ? ['leads'] : []), ...(hasCertificates ? ['certificate'] : [])],
+      [
+        'node',
+        ...(regions.length > 0 ? ['region'] : []),
+        ...columnNames,
+        ...(hasLeaders ? ['leads'] : []),
+        ...(hasCertificates ? ['certificate'] : []),
+      ],
       rows,
       columns,
     ),
@@ -155,18 +167,7 @@ function statusText(report: StatusReport, colors: Colors, columns: number): stri
   ].join('');
 }
 
-const columnNames = [
-  'node',
-  'address',
-  'zone',
-  'state',
-  'owns',
-  'version',
-  'uptime',
-  'skew',
-  'hints',
-  'synced',
-];
+const columnNames = ['address', 'zone', 'state', 'owns', 'version', 'uptime', 'skew', 'hints', 'synced'];
 
 function certificateText({ gauges }: NodeReport): string {
   const days = gauges['certificate_days_left'];

@@ -22,6 +22,10 @@ export interface StatusReport {
 export interface NodeReport {
   readonly id: string;
   readonly address: string;
+  /** This field and `lags` are present only in a cluster with regions. */
+  readonly region?: string;
+  /** The node's lag behind each region. `lagMs` is null if no bound is proven. Absent if the node didn't respond. */
+  readonly lags?: readonly { readonly from: string; readonly lagMs: number | null }[];
   readonly zone: string;
   /** This node's state, according to the endpoint in `seenFrom`. */
   readonly state: string;
@@ -110,6 +114,7 @@ async function nodeReport(node: Node, all: boolean, asking: ClusterClient): Prom
   return {
     id: node.id,
     address: node.address,
+    ...(node.datacenter !== '' && { region: node.datacenter }),
     zone: node.zone,
     state: nodeStateText(node.state),
     ownedFraction: node.ownedFraction,
@@ -125,17 +130,22 @@ async function selfReport(
   node: Node,
   all: boolean,
   asking: ClusterClient,
-): Promise<Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error'>> {
+): Promise<Pick<NodeReport, 'alarms' | 'gauges' | 'sees' | 'error' | 'lags'>> {
   const client = asking.withTimeouts({ timeoutMs: askMs });
   try {
-    const [{ alarms, gauges }, { topology }] = await client.at(node.address, false, (one) =>
+    const [{ alarms, gauges, regionStatus }, { topology }] = await client.at(node.address, false, (one) =>
       Promise.all([
         one.call(DiagnosticServiceDefinition, 'getNodeStatus', {}),
         one.call(TopologyServiceDefinition, 'getTopology', { includeTokens: false }),
       ]),
     );
     const sees = (topology?.nodes ?? []).filter(({ id }) => id !== node.id).map(peerReport);
-    return { alarms, gauges, sees: all ? sees : sees.filter(({ state }) => state !== 'up'), error: null };
+    const lags = regionStatus?.lags.map(({ fromRegion, lag }) => ({
+      from: fromRegion,
+      lagMs: durationMsOf(lag) ?? null,
+    }));
+    const shown = all ? sees : sees.filter(({ state }) => state !== 'up');
+    return { alarms, gauges, sees: shown, error: null, ...(lags && { lags }) };
   } catch (error) {
     if (error instanceof CallFailure) return { alarms: [], gauges: {}, sees: [], error: error.message };
     throw error;
