@@ -25,7 +25,7 @@ export function attemptsText(attempts: readonly WriteAttempt[]): string {
 
 export function violationOf(
   checker: string,
-  key: KeyHistory,
+  key: Pick<KeyHistory, 'bucket' | 'key'>,
   attempts: readonly Attempt[],
   atMs: number,
   message: string,

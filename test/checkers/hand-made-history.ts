@@ -7,7 +7,9 @@ import {
   allWrites,
   type ClockEntries,
   type DotName,
+  type HistoryLevel,
   type KeyHistory,
+  type KeyPlacement,
   type MemoryLoss,
   type ReadAttempt,
   type ReplicaState,
@@ -65,7 +67,9 @@ export function version(text: VersionText): SeenVersion {
   };
 }
 
-type Settings = Partial<Pick<KeyHistory, 'homes' | 'conflictPolicy' | 'bucket' | 'key'>>;
+type Settings = Partial<
+  Pick<KeyHistory, 'homes' | 'conflictPolicy' | 'bucket' | 'key' | 'placements' | 'formerReplicas'>
+>;
 type WriteSettings = Partial<Omit<WriteAttempt, 'kind' | 'id'>>;
 type ReadSettings = Partial<Omit<ReadAttempt, 'kind' | 'id'>>;
 
@@ -185,6 +189,8 @@ export class HandMadeHistory {
       key: this.key,
       conflictPolicy: this.#settings.conflictPolicy ?? 'siblings',
       homes: this.homes,
+      formerReplicas: this.#settings.formerReplicas,
+      placements: this.#settings.placements,
       attempts: this.#attempts,
       witnessed: this.#witnessed,
       replicas: this.#replicas,
@@ -250,6 +256,19 @@ export class HandMadeHistory {
     });
     return this;
   }
+}
+
+/** Starts the history of a key whose replicas never change. By default, they are e1 to e3 in `eu` and u1 to u3 in `us`. */
+export function inRegions(
+  replicas: KeyPlacement['replicas'] = { eu: ['e1', 'e2', 'e3'], us: ['u1', 'u2', 'u3'] },
+): HandMadeHistory {
+  const placements = [{ replicas, fromMs: 0, untilMs: Number.POSITIVE_INFINITY }];
+  return new HandMadeHistory({ homes: Object.values(replicas).flat(), placements });
+}
+
+/** Returns the settings of a write of `a1` through the region that `acked` replicas acknowledged. */
+export function through(region: string, level: HistoryLevel, acked: number, hinted = 0): WriteSettings {
+  return { region, level, outcome: done('a1', seen('a1'), { acked, synced: acked, hinted }) };
 }
 
 /** Builds a successful write outcome with custom fields. */

@@ -116,6 +116,7 @@ export type ReadOutcomeSeen =
       readonly agreed: number;
       readonly repaired: boolean;
       readonly coordinator: string;
+      readonly mapNumber?: number | undefined;
     }
   | {
       readonly kind: 'failed';

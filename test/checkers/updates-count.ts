@@ -21,6 +21,8 @@ export interface UpdateAttempt {
   attempts: number;
   /** With regions, the level and region of the latest attempt. */
   request?: Request | undefined;
+  /** With regions, the first attempt. */
+  first?: (Request & { readonly returnedMs: number }) | undefined;
   outcome: 'done' | 'not-applied' | 'unknown';
 }
 

@@ -66,21 +66,17 @@ export class Convergence {
     );
     // Let the messages that were in flight during the faults arrive before the reads start.
     const settledMs = time.nowMs + onTheWireMs;
-    await time.until(() => time.nowMs >= settledMs && cluster.isQuiet, boundMs, 'calls in flight finish');
+    await this.#untilIdle(() => time.nowMs >= settledMs, boundMs, 'calls in flight finish');
     const differing = time.seldom(pollMs, () => cluster.differing(keys));
-    await time.until(
-      () => differing() === undefined && cluster.isQuiet,
+    await this.#untilIdle(
+      () => differing() === undefined,
       boundMs,
       'hints and anti-entropy make all replicas converge',
       () => this.#differenceText(cluster.differing(keys)),
     );
     // An exchange counts its repairs only after the peer responds.
     const countedMs = time.nowMs + countedWithinMs;
-    await time.until(
-      () => time.nowMs >= countedMs && cluster.isQuiet,
-      countedMs + quietWithinMs,
-      'all nodes become idle',
-    );
+    await this.#untilIdle(() => time.nowMs >= countedMs, countedMs + quietWithinMs, 'all nodes become idle');
     if (membersChange) {
       const misplaced = time.seldom(pollMs, () => cluster.misplaced);
       await time.until(() => misplaced() === undefined, boundMs, 'only replicas hold records', misplaced);
@@ -94,11 +90,7 @@ export class Convergence {
     await this.#readAll(transports, boundMs, 'all');
     const comparedBefore = cluster.work.keysCompared;
     const silentMs = time.nowMs + 2 * (plan.repair?.comparisonMs ?? 0);
-    await time.until(
-      () => time.nowMs >= silentMs && cluster.isQuiet,
-      silentMs + quietWithinMs,
-      'all nodes become idle',
-    );
+    await this.#untilIdle(() => time.nowMs >= silentMs, silentMs + quietWithinMs, 'all nodes become idle');
     this.#checkSilence(before, workBefore.keysRepaired, comparedBefore, collectingBefore);
     const hasRot = plan.faults.some(({ kind }) => kind === 'bit-flip');
     const { treesRepaired } = cluster.work;
@@ -107,6 +99,17 @@ export class Convergence {
         'defect',
         `${treesRepaired} Merkle trees did not match the records on disk, although none were corrupted`,
       );
+  }
+
+  /** Waits until the condition holds and the nodes are idle. */
+  #untilIdle(
+    condition: () => boolean,
+    boundMs: number,
+    what: string,
+    why?: () => string | undefined,
+  ): Promise<void> {
+    const isIdle = this.#deps.cluster.idleness.awaited();
+    return this.#time.until(() => condition() && isIdle(), boundMs, what, why);
   }
 
   /** Checks that nothing was repaired after convergence, except for partly collected tombstones. */
@@ -173,7 +176,7 @@ export class Convergence {
     boundMs: number,
     level: 'quorum' | 'all',
   ): Promise<void> {
-    const { cluster, recorder, keys, scheduler, owner, env, violate } = this.#deps;
+    const { recorder, keys, scheduler, owner, env, violate } = this.#deps;
     const time = this.#time;
     let over = false;
     scheduler.at(scheduler.nowMicros, owner, eventKind.client, () => {
@@ -190,6 +193,6 @@ export class Convergence {
       );
     });
     await time.until(() => over, boundMs + 10_000, 'the final reads end');
-    await time.until(() => cluster.isQuiet, boundMs + 20_000, 'repairs and peer calls stop');
+    await this.#untilIdle(() => true, boundMs + 20_000, 'repairs and peer calls stop');
   }
 }

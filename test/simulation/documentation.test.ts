@@ -40,6 +40,11 @@ const simulatorCheckers = [
   'exchange-ends-durable',
   'failure-noticed',
   'no-false-failure',
+  'residency',
+  'lag-is-a-bound',
+  'barrier-holds',
+  'local-stays-local',
+  'one-wan-copy',
 ];
 
 test.each([

@@ -1,12 +1,13 @@
 /**
- * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders and a
- * restorer.
+ * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, a
+ * restorer and the monitors of regions.
  */
 
 import type { RunHistory, Violation } from '../checkers/history.ts';
 import { Exporters } from './exporters.ts';
 import { LockHolders } from './lock-holders.ts';
 import { RangeDeleters } from './range-deleters.ts';
+import { RegionMonitors } from './region-monitors.ts';
 import { Restorer } from './restorer.ts';
 import { Scanners } from './scanners.ts';
 import { Watchers, type WatchersDependencies } from './watchers.ts';
@@ -18,6 +19,7 @@ export class Onlookers {
   readonly #rangeDeleters: RangeDeleters;
   readonly #lockHolders: LockHolders;
   readonly #restorer: Restorer;
+  readonly #regionMonitors: RegionMonitors;
 
   constructor(dependencies: WatchersDependencies) {
     this.#watchers = new Watchers(dependencies);
@@ -26,6 +28,7 @@ export class Onlookers {
     this.#rangeDeleters = new RangeDeleters(dependencies);
     this.#lockHolders = new LockHolders(dependencies);
     this.#restorer = new Restorer(dependencies);
+    this.#regionMonitors = new RegionMonitors(dependencies);
   }
 
   start(): void {
@@ -35,6 +38,7 @@ export class Onlookers {
     this.#rangeDeleters.start();
     this.#lockHolders.start();
     this.#restorer.start();
+    this.#regionMonitors.start();
   }
 
   /** Resolves when no call is in flight. */
@@ -45,6 +49,7 @@ export class Onlookers {
     await this.#rangeDeleters.stop();
     await this.#lockHolders.stop();
     await this.#restorer.stop();
+    await this.#regionMonitors.stop();
   }
 
   /** Checks each client's view against the replicas, which must have converged. */
@@ -56,6 +61,7 @@ export class Onlookers {
       ...(await this.#rangeDeleters.end()),
       ...this.#lockHolders.end(),
       ...this.#restorer.end(),
+      ...this.#regionMonitors.end(history),
     ];
   }
 }

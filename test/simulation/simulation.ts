@@ -114,6 +114,8 @@ class Simulation {
       clock: this.#clientEnv.clock,
       clusterId,
       trace,
+      onBegun: (attempt) => this.#cluster.attemptBegun(attempt),
+      onReadDone: (attempt) => this.#cluster.acknowledgements.readDone(attempt),
       onWriteDone: (attempt) => this.#cluster.acknowledgements.writeDone(attempt),
     });
   }
@@ -123,6 +125,9 @@ class Simulation {
     const cluster = this.#cluster;
     cluster.startAll();
     await this.#time.until(() => this.#time.nowMs >= settleMs, settleMs + 1, 'time passes');
+    // With regions, a new store serves no reads until it has compared with the other replicas.
+    if (this.#plan.regions !== undefined) await this.#untilReady();
+    const startedMs = this.#plan.regions === undefined ? settleMs : this.#time.nowMs;
     const { faults } = cluster;
     const stopWatching = this.#plan.profile === 'quiet' ? this.#watchAssessments() : undefined;
     faults.schedule(this.#plan, scheduler.nowMicros);
@@ -143,7 +148,7 @@ class Simulation {
         });
       });
     }
-    const faultsOverMs = settleMs + Math.max(0, ...this.#plan.faults.map((fault) => fault.atMs));
+    const faultsOverMs = startedMs + Math.max(0, ...this.#plan.faults.map((fault) => fault.atMs));
     await this.#time.until(
       () => working === 0 && this.#time.nowMs > faultsOverMs,
       clientsWithinMs,
@@ -157,12 +162,7 @@ class Simulation {
     cluster.forgetClockErrors();
     if (this.#operators.length > 0) await this.#endChanges();
     if (this.#plan.faults.some(({ kind }) => kind === 'move')) await this.#checkAddresses();
-    await this.#time.until(
-      () => cluster.unready === undefined,
-      this.#time.nowMs + readyWithinMs,
-      'every node is ready',
-      () => cluster.unready,
-    );
+    await this.#untilReady();
     stopWatching?.();
     await onlookers.stop();
     const ground = this.#trialGround();
@@ -179,7 +179,7 @@ class Simulation {
     });
     await this.#convergence().run();
     healthy();
-    const resting = cluster.resting();
+    const resting = cluster.idleness.resting(cluster.maps.members);
     for (const violation of resourcesAtRest(resting, this.#time.nowMs)) this.#violations.push(violation);
     this.#history = this.#makeHistory();
     this.#violations.push(...(await onlookers.end(this.#history)));
@@ -208,6 +208,16 @@ class Simulation {
         text: `${violation.checker}: ${violation.message}`,
       });
     }
+  }
+
+  #untilReady(): Promise<void> {
+    const why = (): string | undefined => this.#cluster.unready;
+    return this.#time.until(
+      () => why() === undefined,
+      this.#time.nowMs + readyWithinMs,
+      'every node is ready',
+      why,
+    );
   }
 
   #startOperators(): void {

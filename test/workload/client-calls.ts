@@ -47,6 +47,7 @@ export class ClientCalls {
   readonly recorder: HistoryRecorder;
   readonly bufferedPercent: number | undefined;
   readonly syncOnePercent: number | undefined;
+  readonly writeTimeoutMs: number | undefined;
   readonly #transports: readonly ClientTransport[];
   readonly #region: ClientRegion | undefined;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
@@ -65,7 +66,11 @@ export class ClientCalls {
       bufferedPercent,
       syncOnePercent,
       region,
-    }: Pick<ClientPlan, 'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent' | 'region'>,
+      writeTimeoutMs,
+    }: Pick<
+      ClientPlan,
+      'name' | 'keys' | 'operations' | 'bufferedPercent' | 'syncOnePercent' | 'region' | 'writeTimeoutMs'
+    >,
     dependencies: ClientCallsDependencies,
   ) {
     this.name = name;
@@ -73,6 +78,7 @@ export class ClientCalls {
     this.#operations = operations;
     this.bufferedPercent = bufferedPercent;
     this.syncOnePercent = syncOnePercent;
+    this.writeTimeoutMs = writeTimeoutMs;
     this.random = dependencies.random;
     this.#transports = dependencies.transports;
     this.#region = region && new ClientRegion(region, this.random);

@@ -68,6 +68,10 @@ export interface HistoryRecorderDependencies {
   /** Context tokens are bound to this ID. */
   readonly clusterId: string;
   readonly trace?: Trace | undefined;
+  /** Called when an attempt starts. */
+  readonly onBegun?: ((attempt: Attempt) => void) | undefined;
+  /** Called after a successful read is recorded. */
+  readonly onReadDone?: ((attempt: ReadAttempt) => void) | undefined;
   /** Called after a successful write is recorded. */
   readonly onWriteDone?: ((attempt: WriteAttempt) => void) | undefined;
 }
@@ -90,14 +94,18 @@ export class HistoryRecorder {
   readonly #tokens: ContextTokens;
   readonly #trace: Trace | undefined;
   readonly #onWriteDone: ((attempt: WriteAttempt) => void) | undefined;
+  readonly #onBegun: ((attempt: Attempt) => void) | undefined;
+  readonly #onReadDone: ((attempt: ReadAttempt) => void) | undefined;
   readonly #keys = new Map<string, KeyLog>();
   #nextId = 1;
   #underWay = 0;
 
-  constructor({ clock, clusterId, trace, onWriteDone }: HistoryRecorderDependencies) {
+  constructor({ clock, clusterId, trace, onBegun, onReadDone, onWriteDone }: HistoryRecorderDependencies) {
     this.#clock = clock;
     this.#tokens = contextTokens(clusterId);
     this.#trace = trace;
+    this.#onBegun = onBegun;
+    this.#onReadDone = onReadDone;
     this.#onWriteDone = onWriteDone;
   }
 
@@ -257,11 +265,13 @@ export class HistoryRecorder {
       agreed: report.replicasAgreed,
       repaired: report.repairStarted,
       coordinator: report.coordinator,
+      mapNumber: report.topologyEpoch,
     };
     if (this.#trace !== undefined) {
       const values = attempt.outcome.versions.map(({ value }) => value ?? 'deleted');
       this.#notify(attempt, values.length === 0 ? 'finds nothing' : `finds ${values.join(', ')}`);
     }
+    this.#onReadDone?.(attempt);
     return held;
   }
 
@@ -285,6 +295,7 @@ export class HistoryRecorder {
     this.#nextId++;
     this.#underWay++;
     this.#keyLog(attempt).attempts.push(attempt);
+    this.#onBegun?.(attempt);
   }
 
   #end(attempt: Attempt): void {

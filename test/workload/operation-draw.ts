@@ -169,7 +169,7 @@ export function drawWrite(calls: ClientCalls, known: KnownKey, wish: WriteWish):
     sloppy: wish.level === undefined && drawSloppy(random, level),
     ...drawDurability(calls),
     requestId: wish.requestId,
-    timeoutMs: wish.timeoutMs ?? drawTimeoutMs(random),
+    timeoutMs: wish.timeoutMs ?? calls.writeTimeoutMs ?? drawTimeoutMs(random),
     firstAttempt: undefined,
   };
 }

@@ -7,6 +7,7 @@ import { brokenDataTypes } from './broken-data-types.ts';
 import { brokenHistory } from './broken-history.ts';
 import { brokenLinearizable } from './broken-linearizable.ts';
 import { brokenReconfiguration } from './broken-reconfiguration.ts';
+import { brokenRegions } from './broken-regions.ts';
 import { brokenRepair } from './broken-repair.ts';
 import { brokenScans } from './broken-scans.ts';
 import { brokenStorage } from './broken-storage.ts';
@@ -25,6 +26,7 @@ export const allBrokenVersions: readonly BrokenVersion[] = [
   ...brokenHistory,
   ...brokenScans,
   ...brokenWatches,
+  ...brokenRegions,
 ];
 
 /** Throws for an unknown name, and lists the valid ones. */

@@ -22,9 +22,9 @@ export interface OnlyFaults {
   readonly powerOf?: readonly string[] | undefined;
 }
 
-type FaultName = Exclude<FaultKind['kind'], 'move' | 'throttle'>;
+type FaultName = Exclude<FaultKind['kind'], 'move' | 'throttle' | 'swap-regions'>;
 /** A fault that has no ID yet. */
-export type Timed = FaultKind & { readonly atMs: number };
+export type Timed = FaultKind & Pick<FaultPlan, 'atMs' | 'afterMapMs'>;
 
 /** The kinds that are drawn independently. Destructive faults are placed separately, on a single node. */
 const common: readonly CommonFault[] = [

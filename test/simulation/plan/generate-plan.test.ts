@@ -44,6 +44,7 @@ test('every profile gets its share of seeds, without affecting the mixed plans',
             'locks',
             'restores',
             'everything',
+            'regions',
           ].includes(profile),
       )
       .sort(),

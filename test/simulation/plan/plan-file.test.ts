@@ -9,6 +9,13 @@ test('a plan round-trips through JSON', () => {
   }
 });
 
+test('a plan with regions is valid and round-trips through JSON', () => {
+  for (let seed = 1; seed <= 300; seed++) {
+    const plan = planOf(seed, 'regions');
+    expect(parsePlan(JSON.parse(printPlan(plan)))).toEqual(plan);
+  }
+});
+
 test('rejects an invalid plan and names the field', () => {
   const plan = planOf(1);
   expect(() => parsePlan({ ...plan, partitions: 'many' })).toThrow(/partitions: .*expected number/);

@@ -21,7 +21,8 @@ const percent = z.number().int().min(0).max(100);
 const name = z.string().min(1).max(64);
 const group = z.array(name).max(9);
 
-const bucketCopies = z.record(name, z.record(name, z.number().int().min(1).max(15)));
+const regionCopies = z.record(name, z.number().int().min(1).max(15));
+const bucketCopies = z.record(name, regionCopies);
 
 const fault = z.object({ id: count, atMs: count, afterMapMs: count.optional() });
 const kind = <Kind extends string, Shape extends z.ZodRawShape>(kind: Kind, shape: Shape) =>
@@ -36,6 +37,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('partition', { from: group, to: group, direction: z.enum(['both', 'one-way']), forMs: count }),
   kind('move', { nodes: group, downMs: count, updatesAllFiles: z.boolean() }),
   kind('throttle', { from: group, to: group, bytesPerSecond: count.min(1), forMs: count }),
+  kind('swap-regions', { nodes: group.length(2), forMs: count }),
   kind('cut', pair),
   kind('slow-link', { ...pair, extraMs: count, forMs: count }),
   kind('half-open', { ...pair, forMs: count }),
@@ -112,6 +114,10 @@ const acts = z.discriminatedUnion('kind', [
   act('weight', { node: name, weight: z.number().min(0.1).max(10) }),
   act('create-bucket', { name }),
   act('copies', { bucket: name, copies: z.number().int().min(1).max(15) }),
+  act('name-region', { region: name }),
+  act('add-region', { nodes: group, copies: bucketCopies }),
+  act('region-copies', { bucket: name, copies: regionCopies }),
+  act('remove-region', { region: name, lost: z.boolean() }),
   act('abort', {}),
 ]);
 
@@ -149,6 +155,7 @@ const plan = z.strictObject({
         keys: z.array(z.strictObject({ bucket: name, key: name })).max(64),
         bufferedPercent: percent.optional(),
         syncOnePercent: percent.optional(),
+        writeTimeoutMs: count.optional(),
         region: z
           .strictObject({
             home: name,
@@ -192,6 +199,11 @@ const plan = z.strictObject({
       delayMs: count,
       isLocallyCalm: z.boolean().optional(),
       lagCheckMs: count.min(1),
+      countsWanCopies: z.boolean().optional(),
+      barriers: z
+        .array(z.strictObject({ atMs: count, region: name }))
+        .max(9)
+        .optional(),
     })
     .optional(),
 });
@@ -223,7 +235,7 @@ function printJson(value: unknown, indent: string, used: number): string {
     const items = value.map((item) => inner + printJson(item, inner, inner.length + 1));
     return `[\n${items.join(',\n')}\n${indent}]`;
   }
-  const lines = Object.entries(value).map(([name, item]) => {
+  const lines = definedEntries(value).map(([name, item]) => {
     const start = `${inner}${JSON.stringify(name)}: `;
     return start + printJson(item, inner, start.length + 1);
   });
@@ -233,6 +245,10 @@ function printJson(value: unknown, indent: string, used: number): string {
 function printFlat(value: unknown): string {
   if (typeof value !== 'object' || value === null) return JSON.stringify(value);
   if (Array.isArray(value)) return `[${value.map(printFlat).join(', ')}]`;
-  const fields = Object.entries(value).map(([name, item]) => `${JSON.stringify(name)}: ${printFlat(item)}`);
+  const fields = definedEntries(value).map(([name, item]) => `${JSON.stringify(name)}: ${printFlat(item)}`);
   return fields.length === 0 ? '{}' : `{ ${fields.join(', ')} }`;
+}
+
+function definedEntries(value: object): readonly (readonly [string, unknown])[] {
+  return Object.entries(value).filter(([, item]) => item !== undefined);
 }

@@ -8,9 +8,11 @@ import {
   Scene,
   type Story,
   type StoryPlan,
+  shapeOf,
   shapes,
   simpleProfiles,
   smallSecondRegion,
+  twoRegions,
   withTiebreaker,
 } from './region-scene.ts';
 import type { ClientPlan } from './seed-plan.ts';
@@ -22,6 +24,11 @@ export const stableStories: Readonly<Record<string, Story>> = {
   linearizable,
   'scans-and-watches': scansAndWatches,
   'long-cut': longCut,
+  'empty-region': emptyRegion,
+  rot,
+  'stranded-hints': strandedHints,
+  'tight-lag': tightLag,
+  'late-relay': lateRelay,
 };
 
 /** Every kind of fault, within and between regions. */
@@ -31,7 +38,15 @@ function mixed(random: SeededRandom): StoryPlan {
   // A local quorum of one replica doesn't survive the loss of its disk, and `updates-count` allows no losses.
   const losesData = faults.some(({ kind }) => ['wipe', 'restore', 'bit-flip'].includes(kind));
   const updaters = random.percent(50) ? updatersOf(scene, losesData ? 'global' : 'mixed') : [];
-  return { scene, faults, clients: [scene.register(), ...scene.clients(5), ...updaters] };
+  const barriers = random.percent(50)
+    ? [{ atMs: random.between(1_000, 6_000), region: random.pick(['eu', 'us']) }]
+    : [];
+  return {
+    scene,
+    faults,
+    clients: [scene.register(), ...scene.clients(5), ...updaters],
+    regions: { barriers },
+  };
 }
 
 /** Only the links between regions fail, so local requests must not notice. */
@@ -55,12 +70,14 @@ function cuts(random: SeededRandom): StoryPlan {
 /** Nothing fails and no client retries, so each write crosses into each region once. */
 function noFaults(random: SeededRandom): StoryPlan {
   const scene = new Scene(random, random.pick(shapes), 2_500);
+  const clients = [...scene.clients(4, { profile: 'merger' }), ...scene.clients(2, { profile: 'blind' })];
   return {
     scene,
     isCalm: true,
     faults: [],
-    clients: [...scene.clients(4, { profile: 'merger' }), ...scene.clients(2, { profile: 'blind' })],
-    regions: { isLocallyCalm: true, delayMs: random.pick([40, 75, 150]) },
+    // A write that is about to miss its deadline may bypass the relay.
+    clients: clients.map((client) => ({ ...client, writeTimeoutMs: 2_000 })),
+    regions: { isLocallyCalm: true, countsWanCopies: true, delayMs: random.pick([40, 75, 150]) },
   };
 }
 
@@ -110,6 +127,124 @@ function longCut(random: SeededRandom): StoryPlan {
       scene.client({ keys, profile: 'reader', levels: 'local', movePercent: 50, spanMs: endMs + 5_000 }),
     ],
     repair: { graceMs, comparisonMs: 2_000 },
+  };
+}
+
+/** A whole region restarts with empty disks during a cut, while its clients keep reading. */
+function emptyRegion(random: SeededRandom): StoryPlan {
+  const scene = new Scene(random, random.pick([smallSecondRegion, withTiebreaker]), 6_000);
+  const atMs = random.between(1_500, 2_500);
+  const wipes = scene
+    .nodesIn('us')
+    .map((node): Timed => ({ atMs, kind: 'wipe', node, downMs: random.between(10, 500) }));
+  const reader = { profile: 'reader', home: 'us', levels: 'local', movePercent: 0, operations: 60 } as const;
+  return {
+    scene,
+    faults: [...wipes, scene.cut('us', atMs + random.pick([0, 600, 900]), random.between(500, 3_000))],
+    clients: [
+      ...scene.clients(3, { profile: 'merger', levels: 'each', spanMs: 2_000, operations: 20 }),
+      scene.client(reader),
+      scene.client(),
+    ],
+  };
+}
+
+/** A replica's records rot when its region has writes that the other regions lack, and its neighbors are slower than they are. */
+function rot(random: SeededRandom): StoryPlan {
+  const scene = new Scene(
+    random,
+    random.pick([shapeOf({ eu: 2, us: 3 }, { eu: 2, us: 3 }), twoRegions]),
+    5_000,
+  );
+  const [node, neighbor] = scene.nodesIn('eu') as [string, string];
+  const atMs = random.between(2_000, 3_000);
+  const isolated = [node, ...scene.nodesIn('eu').slice(2), ...scene.nodesIn('us')];
+  const local = { home: 'eu', levels: 'local', movePercent: 0 } as const;
+  return {
+    scene,
+    isCalm: random.percent(50),
+    faults: [
+      {
+        atMs: 500,
+        kind: 'partition',
+        from: [node, neighbor],
+        to: isolated.slice(1),
+        direction: 'both',
+        forMs: atMs - 500,
+      },
+      ...scene.resets([node, neighbor], isolated.slice(1), atMs - 50),
+      { atMs: atMs - 20, kind: 'partition', from: [neighbor], to: isolated, direction: 'both', forMs: 2_500 },
+      { atMs: atMs - 10, kind: 'bit-flip', node, records: 100 },
+    ],
+    clients: [
+      ...scene.clients(3, { ...local, profile: 'blind', spanMs: 2_000 }),
+      ...scene.clients(2, { ...local, profile: 'reader' }),
+    ],
+  };
+}
+
+/** An isolated node acknowledges writes with hints. A barrier then starts while it reaches the other region, but not its own. */
+function strandedHints(random: SeededRandom): StoryPlan {
+  const scene = new Scene(random, shapeOf({ eu: 3, us: 2 }, { eu: 1, us: 2 }, { eu: 2, us: 1 }), 4_000);
+  const [node, ...neighbors] = scene.nodesIn('eu') as [string, ...string[]];
+  const forMs = random.between(3_000, 4_000);
+  const cut = { atMs: 0, kind: 'partition', from: [node], direction: 'both' } as const;
+  return {
+    scene,
+    isCalm: random.percent(50),
+    faults: [
+      { ...cut, to: scene.nodesIn('us'), forMs },
+      { ...cut, to: neighbors, forMs: forMs + 4_000 },
+      ...scene.resets([node], [...neighbors, ...scene.nodesIn('us')], 10),
+      ...scene.resets([node], neighbors, forMs + 3_900),
+    ],
+    clients: [
+      ...scene.clients(5, { profile: 'blind', home: 'eu', movePercent: 0, levels: 'local' }),
+      scene.client({ home: 'us' }),
+    ],
+    regions: {
+      barriers: [{ atMs: forMs + random.between(0, 1_000), region: 'us' }],
+      delayMs: random.pick([10, 40]),
+    },
+  };
+}
+
+/** A distant region with one replica takes writes constantly, so a lag that is too low by one round trip shows. */
+function tightLag(random: SeededRandom): StoryPlan {
+  const scene = new Scene(random, shapeOf({ eu: 1, us: 1, ap: 1 }, { eu: 1, us: 1, ap: 1 }), 5_000);
+  return {
+    scene,
+    isCalm: true,
+    faults: scene.wanFaults(2),
+    clients: scene.clients(3, { profile: 'merger', levels: 'local', movePercent: 0, operations: 120 }),
+    repair: { comparisonMs: 1_000 },
+    regions: { delayMs: 150, lagCheckMs: 40, isLocallyCalm: true },
+  };
+}
+
+/** Writes reach a relay so late that its neighbors have collected the tombstones of their keys, which it can't do yet. */
+function lateRelay(random: SeededRandom): StoryPlan {
+  const scene = new Scene(random, shapeOf({ eu: 1, us: 2 }, { eu: 1, us: 2 }), 2_000);
+  const extraMs = random.between(19_000, 22_000);
+  const link = { from: 'n1', to: random.pick(scene.nodesIn('us')) };
+  const client = {
+    profile: 'deleter',
+    home: 'eu',
+    levels: 'local',
+    movePercent: 0,
+    keys: keysOf('default', 10),
+  } as const;
+  return {
+    scene,
+    isCalm: true,
+    faults: [
+      { ...link, atMs: 0, kind: 'slow-link', extraMs, forMs: extraMs + 2_000 },
+      // The last fault keeps the run going until the writes have arrived.
+      { ...link, atMs: extraMs + 2_000, kind: 'cut' },
+    ],
+    clients: scene.clients(3, client),
+    repair: { graceMs: 12_000, comparisonMs: 1_000 },
+    regions: { lagCheckMs: 2_000 },
   };
 }
 

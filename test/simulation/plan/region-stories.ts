@@ -5,13 +5,14 @@
 
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { numbered } from './draw-faults.ts';
+import { changeStories } from './region-changes.ts';
 import { stableStories } from './region-faults.ts';
 import type { Story } from './region-scene.ts';
 import type { PlanProfile, SeedPlan } from './seed-plan.ts';
 
 const regionsStream = 0x1_0000_0000 * 0x7267;
 
-const stories: readonly (readonly [string, Story])[] = Object.entries(stableStories);
+const stories: readonly (readonly [string, Story])[] = Object.entries({ ...stableStories, ...changeStories });
 
 /** `baseOf` returns the seed's plan for another profile, which supplies the background noise. */
 export function regionsPlanOf(seed: number, baseOf: (profile: PlanProfile) => SeedPlan): SeedPlan {

@@ -57,6 +57,15 @@ export interface RegionsPlan {
   readonly isLocallyCalm?: boolean | undefined;
   /** The interval at which each node's lag is checked. */
   readonly lagCheckMs: number;
+  /** True if nothing fails and no client retries, so that each write must cross into each region once. */
+  readonly countsWanCopies?: boolean | undefined;
+  readonly barriers?: readonly BarrierPlan[] | undefined;
+}
+
+/** From `atMs` on, an operator starts barriers for the region until one succeeds. */
+export interface BarrierPlan {
+  readonly atMs: number;
+  readonly region: string;
 }
 
 export interface ClientRegionPlan {
@@ -94,6 +103,16 @@ export type OperatorAct = {
   | { readonly kind: 'create-bucket'; readonly name: string }
   /** Changes a bucket's replication factor. */
   | { readonly kind: 'copies'; readonly bucket: string; readonly copies: number }
+  | { readonly kind: 'name-region'; readonly region: string }
+  /** Adds the nodes of a new region, and changes the copies of the listed buckets. */
+  | {
+      readonly kind: 'add-region';
+      readonly nodes: readonly string[];
+      readonly copies: Readonly<Record<string, CopiesPlan>>;
+    }
+  | { readonly kind: 'region-copies'; readonly bucket: string; readonly copies: CopiesPlan }
+  /** If `lost`, the region's nodes are permanently dead. */
+  | { readonly kind: 'remove-region'; readonly region: string; readonly lost: boolean }
   | { readonly kind: 'abort' }
 );
 
@@ -191,6 +210,8 @@ export interface ClientPlan {
   /** The percentage of the remaining writes that use SYNC_ONE. The default is low. */
   readonly syncOnePercent?: number | undefined;
   readonly region?: ClientRegionPlan | undefined;
+  /** The timeout of writes, unless the client's profile sets one. By default, it is random and sometimes very short. */
+  readonly writeTimeoutMs?: number | undefined;
 }
 
 export interface KeyName {
@@ -256,6 +277,8 @@ export type FaultKind =
       readonly downMs: number;
       readonly updatesAllFiles: boolean;
     }
+  /** Two nodes restart with each other's regions in their configurations, which an operator corrects after `forMs`. */
+  | { readonly kind: 'swap-regions'; readonly nodes: readonly string[]; readonly forMs: number }
   /** Traffic between the groups is dropped, or with `one-way` only from the first to the second. Clients are unaffected. */
   | {
       readonly kind: 'partition';

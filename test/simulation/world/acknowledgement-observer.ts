@@ -4,7 +4,7 @@
  * `acknowledgement-claims`: at least `acked` replicas would keep the version through a process restart, and at least `synced`
  * through a power failure. At least `hinted` replicas have an fsynced hint, or have already received and fsynced it. A record
  * counts as holding a version if its clock covers the dot. Each replica set of the key must meet the level, in the
- * regions that the level names.
+ * regions that the level names. With regions, the same applies to the result of a read at a quorum level, which repairs first.
  *
  * `copies-at-heal`: when the faults end, before any read or repair, each acknowledged write is on as many replicas as
  * `copies-left.ts` requires. A corrupt record counts as a copy, because the corruption is detectable.
@@ -20,12 +20,18 @@ import { crc32 } from 'node:zlib';
 import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { decodeHint } from '../../../src/storage/stores/hint-format.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
-import { attemptText } from '../../checkers/attempt-text.ts';
+import { attemptText, violationOf } from '../../checkers/attempt-text.ts';
 import { copiesOf, lossesOfReplicas } from '../../checkers/copies-left.ts';
-import type { KeyPlacement, MemoryLoss, Violation, WriteAttempt } from '../../checkers/history.ts';
+import type {
+  KeyPlacement,
+  MemoryLoss,
+  ReadAttempt,
+  Violation,
+  WriteAttempt,
+} from '../../checkers/history.ts';
 import { allWrites } from '../../checkers/history.ts';
 import type { DoneWrite } from '../../checkers/known-versions.ts';
-import { byRegion, copiesKept, levelGroups } from '../../checkers/regional-quorums.ts';
+import { byRegion, copiesKept, isQuorum, levelGroups } from '../../checkers/regional-quorums.ts';
 import { openedRecord } from './disk-observer.ts';
 import { keyPrefix } from './simulated-disk.ts';
 
@@ -52,11 +58,13 @@ export interface AcknowledgementObserverDependencies {
   /** See `MapObserver.groupsOf`. */
   readonly groupsOf: (recordKey: Uint8Array, mapNumber: number) => readonly (readonly string[])[] | undefined;
   /** Absent if the cluster has no regions. */
-  readonly regionOf?: (node: string) => string;
+  readonly regionOf?: ((node: string) => string) | undefined;
   /** Appended to during the run. */
   readonly memoryLosses: readonly MemoryLoss[];
   /** Returns true if a tombstone that covered the write may have been collected by `nowMs`. */
   readonly mayBeCollected: (write: DoneWrite, nowMs: number) => boolean;
+  /** Returns true if any of the key's records may have been collected. Absent without regions. */
+  readonly isCollecting?: (bucket: string, key: string) => boolean;
   readonly nowMs: () => number;
 }
 
@@ -118,6 +126,29 @@ export class AcknowledgementObserver {
         reached,
         excused,
       );
+    }
+  }
+
+  /** Checks a successful read. Call it in the same event in which the client receives the response. */
+  readDone(read: ReadAttempt): void {
+    const { placeOf, groupsOf, regionOf, isCollecting, disks, nowMs } = this.#deps;
+    const { bucket, key, outcome } = read;
+    if (regionOf === undefined || outcome.kind !== 'done' || outcome.mapNumber === undefined) return;
+    const place = placeOf(bucket, key);
+    if (!isQuorum(place, read) || isCollecting?.(bucket, key) === true) return;
+    const losses = this.#lossesOf(read, place).filter(({ atMs }) => atMs >= read.invokedMs);
+    const dots = outcome.context.clock.map((entry) => entry.join('/'));
+    const mayHold = (node: string): boolean => {
+      const sealed = disks.get(node)?.entryNow(place.engineKey);
+      const holding = holdingOf(place.engineKey, sealed, dots);
+      return holding !== 'lacks' || losses.some((loss) => loss.node === node);
+    };
+    const sets = dots.length === 0 ? [] : (groupsOf(place.recordKey, outcome.mapNumber) ?? []);
+    for (const { nodes, responses } of sets.flatMap((set) => levelGroups(read, byRegion(set, regionOf)))) {
+      const holding = nodes.filter(mayHold).length;
+      if (holding >= responses) continue;
+      const message = `${attemptText(read)} returned {${dots.join(' ')}}, which ${responses} of ${nodes.join(', ')} must hold, but only ${holding} do`;
+      this.violations.push(violationOf('acknowledgement-claims', read, [read], nowMs(), message));
     }
   }
 
@@ -198,7 +229,7 @@ export class AcknowledgementObserver {
   }
 
   #lossesOf(
-    { bucket, key }: DoneWrite,
+    { bucket, key }: Pick<DoneWrite, 'bucket' | 'key'>,
     { homes: replicas, formerReplicas }: KeyPlace,
   ): readonly MemoryLoss[] {
     return lossesOfReplicas(
@@ -223,7 +254,7 @@ export class AcknowledgementObserver {
 
   #replica(node: string, { engineKey }: KeyPlace, write: DoneWrite, view: keyof ObservedDisk): Holding {
     const sealed = this.#deps.disks.get(node)?.[view](engineKey);
-    return holdingOf(engineKey, sealed, write);
+    return holdingOf(engineKey, sealed, [write.outcome.dot as string]);
   }
 
   #isHinted(replica: string, { recordKey }: KeyPlace, write: DoneWrite): boolean {
@@ -262,12 +293,12 @@ function ownersOf({ homes: replicas, formerReplicas = [] }: KeyPlace): readonly 
   return formerReplicas.length === 0 ? replicas : [...replicas, ...formerReplicas];
 }
 
-function holdingOf(engineKey: Uint8Array, sealed: Uint8Array | undefined, write: DoneWrite): Holding {
+function holdingOf(engineKey: Uint8Array, sealed: Uint8Array | undefined, dots: readonly string[]): Holding {
   if (sealed === undefined) return 'lacks';
   const bytes = openValue(crc32, engineKey, sealed);
   const record = bytes === undefined ? undefined : openedRecord(bytes);
   if (record === undefined) return 'damaged';
-  return knows(record, write.outcome.dot as string) ? 'holds' : 'lacks';
+  return dots.every((dot) => knows(record, dot)) ? 'holds' : 'lacks';
 }
 
 /** Returns true if the record covers the dot. */

@@ -53,9 +53,12 @@ import {
 import {
   GetOperationRequest,
   GetOperationResponse,
+  StartBarrierRequest,
+  StartBarrierResponse,
   StartDeleteRequest,
   StartDeleteResponse,
 } from '../../../src/gen/kindred/v1/operation.ts';
+import { GetTopologyRequest, GetTopologyResponse } from '../../../src/gen/kindred/v1/topology.ts';
 import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.ts';
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -234,6 +237,19 @@ export class ClientConnection implements ClientTransport {
   }
 
   // ---- operators ----
+
+  topology(options: CallOptions): Promise<CallResult<GetTopologyResponse>> {
+    const path = '/kindred.v1.TopologyService/GetTopology';
+    return this.#unary(path, GetTopologyRequest, GetTopologyRequest.create(), GetTopologyResponse, options);
+  }
+
+  startBarrier(
+    request: StartBarrierRequest,
+    options: CallOptions,
+  ): Promise<CallResult<StartBarrierResponse>> {
+    const path = `${operationService}StartBarrier`;
+    return this.#unary(path, StartBarrierRequest, request, StartBarrierResponse, options);
+  }
 
   planChange(request: PlanChangeRequest, options: CallOptions): Promise<CallResult<PlanChangeResponse>> {
     return this.#unary(

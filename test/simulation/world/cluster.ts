@@ -5,8 +5,8 @@ import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { mayBeCollected } from '../../checkers/collected.ts';
-import type { KeyHistory, MortalRecord, ReplicaState } from '../../checkers/history.ts';
-import type { RestingNode } from '../../checkers/resources-at-rest.ts';
+import type { Attempt, KeyHistory, MortalRecord, ReplicaState } from '../../checkers/history.ts';
+import { lacksContext } from '../../checkers/local-stays-local.ts';
 import { recordKeyOfText, textOfKey } from '../../workload/key-text.ts';
 import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
@@ -24,9 +24,11 @@ import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-obser
 import { ExchangeObserver } from './exchange-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';
+import { Idleness } from './idleness.ts';
 import { MapObserver } from './map-observer.ts';
 import type { Ports } from './node-config.ts';
 import { type ProgramOf, thisRelease } from './node-program.ts';
+import { RegionObserver } from './region-observer.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedProcess } from './simulated-process.ts';
@@ -64,6 +66,14 @@ interface ConnectionsOfOne {
   readonly ofMembers: ClientConnection[];
 }
 
+/** Selects the nodes whose disks are read, and whether unsynced data counts. */
+interface Inspection {
+  readonly select: (replicas: readonly string[]) => readonly string[];
+  readonly view: 'entryNow' | 'durableNow';
+}
+
+const allReplicas: Inspection = { select: (replicas) => replicas, view: 'entryNow' };
+
 export class Cluster {
   readonly faults: FaultInjector;
   readonly observer: DiskObserver;
@@ -75,6 +85,11 @@ export class Cluster {
   readonly hints: HintObserver | undefined;
   readonly exchanges: ExchangeObserver = new ExchangeObserver(() => this.#nowMs);
   readonly maps: MapObserver;
+  readonly idleness: Idleness;
+  /** Absent if the plan has no regions. */
+  readonly regions: RegionObserver | undefined;
+  /** See `LocalRun.lackedContext`. */
+  readonly lackedContext: Set<number> = new Set();
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
   /** When the current joint phase began. */
@@ -119,7 +134,7 @@ export class Cluster {
             network: this.#network,
             disk,
             clock,
-            exchanges: this.exchanges,
+            observe: (network) => this.exchanges.watch(id, disk, this.regions?.watch(id, network) ?? network),
             onBug,
             onQuarantine: (node) => {
               if (!this.faults.quarantine(node))
@@ -143,6 +158,7 @@ export class Cluster {
         ),
       );
     }
+    this.idleness = new Idleness(this.#processes, plan.regions !== undefined);
     this.faults = new FaultInjector(world, this.#network, this.#processes);
     this.maps = new MapObserver({
       disks,
@@ -159,6 +175,12 @@ export class Cluster {
         for (const connections of this.#connections) this.#leadToMembers(connections);
       },
     });
+    this.regions =
+      plan.regions &&
+      new RegionObserver(
+        { disks, regionsOf: (bucket) => this.maps.regionsOf(bucket), nowMs: () => this.#nowMs },
+        plan.regions,
+      );
     const known: Omit<AcknowledgementObserverDependencies, 'disks' | 'groupsOf' | 'regionOf'> = {
       placeOf: (bucket, key) => this.#placeOf(bucket, key),
       memoryLosses: this.faults.memoryLosses,
@@ -172,7 +194,9 @@ export class Cluster {
     this.acknowledgements = new AcknowledgementObserver({
       ...known,
       disks,
-      regionOf: (node) => plan.regions?.ofNodes[node] ?? '',
+      regionOf: plan.regions && ((node) => plan.regions?.ofNodes[node] ?? ''),
+      isCollecting: (bucket, key) =>
+        this.#mortalRecords(bucket, key)?.some(({ mayGoMs }) => mayGoMs <= this.#nowMs) === true,
       groupsOf: (recordKey, mapNumber) => this.maps.groupsOf(recordKey, mapNumber),
     });
     if (rots) this.damage = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
@@ -192,7 +216,11 @@ export class Cluster {
         ...known,
         clockErrorMsMax: () => this.#fastestClockErrorMs,
       },
-      { graceMs: this.#graceMs ?? dayMs, microsAtZero: epochMicros },
+      {
+        graceMs: this.#graceMs ?? dayMs,
+        microsAtZero: epochMicros,
+        checksReturns: plan.regions !== undefined,
+      },
     );
   }
 
@@ -304,17 +332,6 @@ export class Cluster {
     return this.#sum('hint_bytes');
   }
 
-  /** True if no node has client requests, repairs or peer calls in flight. */
-  get isQuiet(): boolean {
-    // Across a long link, some anti-entropy exchange may be running at every moment.
-    const calls = this.#regions === undefined ? ['peer_calls_in_flight'] : [];
-    const busy = ['requests_in_flight', 'repairs_pending', ...calls];
-    return [...this.#processes.values()].every(({ node }) => {
-      const gauges = node?.snapshot.gauges;
-      return gauges === undefined || busy.every((gauge) => gauges[gauge] === 0);
-    });
-  }
-
   /** The largest wall clock error since the last `forgetClockErrors`. */
   get clockErrorMsMax(): number {
     // Clocks have millisecond resolution.
@@ -343,14 +360,6 @@ export class Cluster {
   /** Returns true if the key's tombstone is partly collected, or could be collected at any moment. */
   isBeingCollected({ bucket, key }: KeyName): boolean {
     return this.observed(bucket, key).replicas.some(({ isAged }) => isAged === true);
-  }
-
-  /** Returns each node's gauges for `resources-at-rest`. */
-  resting(): readonly RestingNode[] {
-    return this.maps.members.map((id) => ({
-      node: id,
-      gauges: this.#process(id).node?.snapshot.gauges ?? {},
-    }));
   }
 
   /** Returns a client's connections, one per member. The list is updated as the membership changes. */
@@ -387,8 +396,31 @@ export class Cluster {
     });
   }
 
+  /** Notes whether the attempt's region holds its context. */
+  attemptBegun(attempt: Attempt): void {
+    if (this.#regions?.isLocallyCalm !== true) return;
+    const { ofNodes } = this.#regions;
+    const { replicas } = this.observed(attempt.bucket, attempt.key);
+    if (
+      lacksContext(
+        attempt,
+        replicas.filter(({ node }) => ofNodes[node] === attempt.region),
+      )
+    )
+      this.lackedContext.add(attempt.id);
+  }
+
+  /** Returns the replicas that the key will have when the current change has finished. */
+  plannedReplicasOf({ bucket, key }: KeyName): readonly string[] {
+    return this.maps.plannedOwnersOf(recordKeyOfText(bucket, key));
+  }
+
   /** Returns the part of a key's history that clients can't see. */
-  observed(bucket: string, key: string): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
+  observed(
+    bucket: string,
+    key: string,
+    { select, view }: Inspection = allReplicas,
+  ): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
     const {
       homes: replicas,
       formerReplicas,
@@ -404,8 +436,8 @@ export class Cluster {
       replicasLeast,
       placements,
       witnessed: this.observer.witnessed(bucket, key),
-      replicas: replicas.map((id) => {
-        const state = replicaState(id, engineKey, this.#storedAt(id, engineKey));
+      replicas: select(replicas).map((id) => {
+        const state = replicaState(id, engineKey, this.#process(id).disk[view](engineKey));
         return this.#isAged(state) ? { ...state, isAged: true } : state;
       }),
       ...(mortal !== undefined && { mortal }),
@@ -458,10 +490,6 @@ export class Cluster {
     const engineKey = Buffer.concat([Uint8Array.of(1, partition >> 8, partition & 0xff), recordKey]);
     const placements = this.maps.placementsOf(recordKey);
     return { homes: replicas, formerReplicas, replicasLeast, placements, engineKey, recordKey };
-  }
-
-  #storedAt(node: string, engineKey: Uint8Array): Uint8Array | undefined {
-    return this.#process(node).disk.entryNow(engineKey);
   }
 
   #notify(text: string): void {

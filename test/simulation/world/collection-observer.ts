@@ -16,7 +16,7 @@ import type { VersionedRecord } from '../../../src/core/causality/record.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { openValue } from '../../../src/storage/value-envelope.ts';
 import { coversParts, partsOf } from '../../checkers/clock-floor.ts';
-import type { MemoryLoss, ReplicaState, Violation } from '../../checkers/history.ts';
+import type { ClockEntries, MemoryLoss, ReplicaState, Violation } from '../../checkers/history.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 import { linearizableBucket, restoredBucket } from '../../workload/workload-buckets.ts';
 import { allOf, deadSinceMicros, openedRecord, replicaState } from './disk-observer.ts';
@@ -41,6 +41,8 @@ export interface CollectionObserverOptions {
   readonly graceMs: number;
   /** The true time at the start of the run, in microseconds since 1970. */
   readonly microsAtZero: number;
+  /** If true, a replica must never again store a value that a record it collected had superseded. */
+  readonly checksReturns?: boolean;
 }
 
 /** How far a hybrid clock may lead its wall clock after a restart (`saveHighWater` in src/node/node.ts). */
@@ -75,6 +77,9 @@ export class CollectionObserver {
   /** The records held when each disk copy was made. A restored disk keeps their original times. */
   readonly #copied = new WeakMap<DiskCopy, ReadonlyMap<string, Held>>();
 
+  /** The clock of each collected record and when it was collected, by node and engine key. */
+  readonly #gone = new Map<string, { readonly clock: ClockEntries; readonly atMs: number }>();
+
   constructor(dependencies: CollectionObserverDependencies, options: CollectionObserverOptions) {
     this.#deps = dependencies;
     this.#options = options;
@@ -97,6 +102,27 @@ export class CollectionObserver {
     // Rewriting identical bytes doesn't reset the time.
     if (before !== undefined && Buffer.compare(before, value) === 0) return;
     held.set(name, { value, sinceMs: this.#deps.nowMs() });
+    this.#checkReturn(node, engineKey, value);
+  }
+
+  /** A replica that still has the tombstone would soon hide such a value again, so clients would rarely see it. */
+  #checkReturn(node: string, engineKey: Uint8Array, value: Uint8Array): void {
+    const gone = this.#gone.get(`${node} ${latin1(engineKey)}`);
+    if (gone === undefined || this.#deps.memoryLosses.length > 0) return;
+    const returned = replicaState(node, engineKey, value).versions.find(
+      (version) => deadSinceMicros([version]) === undefined && coversParts(gone.clock, partsOf(version.dot)),
+    );
+    if (returned === undefined) return;
+    const name = splitRecordKey(engineKey.subarray(recordHeaderLength));
+    const path = { bucket: name.bucket, key: textOfKey(name) };
+    const message = `${node} stored ${returned.dot} ("${returned.value}") again, after it had collected the tombstone at ${gone.atMs} ms`;
+    this.violations.push({
+      checker: 'collection-is-safe',
+      message,
+      ...path,
+      attempts: [],
+      atMs: this.#deps.nowMs(),
+    });
   }
 
   #copiedHeld(copy: DiskCopy): ReadonlyMap<string, Held> {
@@ -120,6 +146,8 @@ export class CollectionObserver {
       return;
     }
     this.collected++;
+    if (this.#options.checksReturns === true)
+      this.#gone.set(`${node} ${latin1(engineKey)}`, { clock: removed.clock, atMs: this.#deps.nowMs() });
     const bytes = openValue(crc32, engineKey, sealed);
     const record = bytes === undefined ? undefined : openedRecord(bytes);
     const violate = (problem: string): void => {

@@ -134,6 +134,10 @@ export class FaultInjector {
       case 'throttle':
         this.#throttle(fault);
         break;
+      case 'swap-regions':
+        this.#swapRegions(fault.nodes, fault.nodes);
+        this.#lasts(fault.id, fault.forMs, () => this.#swapRegions(fault.nodes, []));
+        break;
       case 'cut':
         this.#network.cut(fault.from, fault.to);
         break;
@@ -236,6 +240,13 @@ export class FaultInjector {
     if (!updatesAllFiles) return;
     for (const process of this.#processes.values())
       for (const { id, ports } of this.#processes.values()) process.configureAddress(id, ports);
+  }
+
+  #swapRegions(nodes: readonly string[], swapped: readonly string[]): void {
+    for (const process of nodes.map((node) => this.#process(node))) {
+      process.swappedRegions = swapped;
+      process.restart(0);
+    }
   }
 
   #throttle({

@@ -129,6 +129,20 @@ export class MapObserver {
     return { homes: replicas, former, ...(!isSame && { replicasLeast: least }) };
   }
 
+  /** Returns the replicas that the key will have when the current change has finished. */
+  plannedOwnersOf(recordKey: Uint8Array): readonly string[] {
+    const change = this.#newest?.change;
+    const isPlanned = change !== undefined && change.step !== 'tidy';
+    return this.#replicasIn(isPlanned ? this.#know(change.other) : this.#present, recordKey);
+  }
+
+  /** Returns the regions that have copies of the bucket before or after the current change, or `undefined` without regions. */
+  regionsOf(bucket: string): readonly string[] | undefined {
+    const buckets = [...this.#present.buckets, ...(this.#newest?.change?.other.buckets ?? [])];
+    const regions = buckets.flatMap(({ name, copies = {} }) => (name === bucket ? Object.keys(copies) : []));
+    return regions.length === 0 ? undefined : [...new Set(regions)];
+  }
+
   /** See `KeyHistory.placements`. */
   placementsOf(recordKey: Uint8Array): readonly KeyPlacement[] | undefined {
     const { regions } = this.#deps;

@@ -38,11 +38,13 @@ export function configText(
   ports: ConfiguredPorts,
 ): string {
   const { id: self, members, partitions, repair, rebuildMs, regions } = options;
-  // A joining node needs its own entry to use nondefault ports.
-  const listed = ports.has(self) && !members.includes(self) ? [...members, self] : members;
+  const joins = !members.includes(self);
+  // A joining node needs its own entry to use nondefault ports or to have a region.
+  const listed = joins && (ports.has(self) || regions !== undefined) ? [...members, self] : members;
+  const hasRegions = regions !== undefined && (joins || regions.copies !== undefined);
   const lines = listed.map((id) => {
     const { clientPort, peerPort } = ports.get(id) ?? defaultPorts;
-    const region = regions?.copies === undefined ? '' : ` region: ${regions.ofNodes[id]},`;
+    const region = hasRegions ? ` region: ${regions.ofNodes[id]},` : '';
     return `  - { id: ${id}, host: ${id},${region} client_port: ${clientPort}, peer_port: ${peerPort} }`;
   });
   const { graceMs, comparisonMs: exchangeMs } = repair;
@@ -79,4 +81,11 @@ function bucketsOf({ hasLinearizable, regions }: ProcessOptions): readonly objec
     copies: regions?.copies?.[bucket.name],
     leader_region: bucket === linearizableBucket ? regions?.leaderRegion : undefined,
   }));
+}
+
+export function withSwappedRegions(options: ProcessOptions, [a, b]: readonly string[]): ProcessOptions {
+  const { regions } = options;
+  if (regions === undefined || a === undefined || b === undefined) return options;
+  const { [a]: ofA = '', [b]: ofB = '' } = regions.ofNodes;
+  return { ...options, regions: { ...regions, ofNodes: { ...regions.ofNodes, [a]: ofB, [b]: ofA } } };
 }

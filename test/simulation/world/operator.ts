@@ -3,6 +3,7 @@
  * `kindred cluster` does.
  */
 
+import { regionCopiesText } from '../../../src/core/layout/regions.ts';
 import type { Env } from '../../../src/env/env.ts';
 import {
   ClusterChange_State,
@@ -10,10 +11,13 @@ import {
   MemberState,
   PlanChangeRequest,
 } from '../../../src/gen/kindred/v1/cluster.ts';
+import { ConsistencyLevel } from '../../../src/gen/kindred/v1/types.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import type { CallResult } from '../../workload/client-transport.ts';
+import { linearizableBucket } from '../../workload/workload-buckets.ts';
 import type { OperatorAct, OperatorPlan } from '../plan/seed-plan.ts';
 import type { ClientConnection } from './client-connection.ts';
+import { clusterId } from './node-config.ts';
 
 export interface OperatorDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
@@ -97,16 +101,19 @@ export class Operator {
           !this.#hasFailed(name, response) || (response.kind === 'failed' && response.code === alreadyExists)
         );
       }
-      case 'copies': {
-        const settings = { replication: String(act.copies) };
+      case 'copies':
+      case 'region-copies': {
+        const settings =
+          act.kind === 'copies'
+            ? { replication: String(act.copies) }
+            : { copies: regionCopiesText(act.copies), ...levelsFor(act.bucket) };
         const response = await connection.updateBucket({ name: act.bucket, settings }, { timeoutMs });
         return (
           !this.#hasFailed(name, response) && response.kind === 'answered' && !response.response.isCopied
         );
       }
       default: {
-        if (act.kind === 'add') this.#deps.turnOn(act.node);
-        if (act.kind === 'replace') this.#deps.turnOn(act.by);
+        for (const node of joiningOf(act)) this.#deps.turnOn(node);
         const planned = await connection.planChange(changeRequestOf(act), { timeoutMs });
         if (this.#hasFailed(`plan to ${name}`, planned) || planned.kind === 'failed') {
           // The change in progress may be waiting for the lost node.
@@ -155,6 +162,16 @@ export class Operator {
 const alreadyExists = 6;
 const failedPrecondition = 9;
 
+function joiningOf(act: OperatorAct): readonly string[] {
+  if (act.kind === 'add-region') return act.nodes;
+  return act.kind === 'add' ? [act.node] : act.kind === 'replace' ? [act.by] : [];
+}
+
+/** A bucket that gains its second region must state its default levels. The clients rely on QUORUM. */
+function levelsFor(bucket: string): Record<string, string> {
+  return bucket === linearizableBucket.name ? {} : { read_level: 'quorum', write_level: 'quorum' };
+}
+
 function changeRequestOf(act: OperatorAct): PlanChangeRequest {
   const nothing = PlanChangeRequest.create();
   switch (act.kind) {
@@ -170,6 +187,21 @@ function changeRequestOf(act: OperatorAct): PlanChangeRequest {
       };
     case 'weight':
       return { ...nothing, weights: { [act.node]: act.weight } };
+    case 'name-region':
+      return { ...nothing, nameRegion: act.region };
+    case 'add-region': {
+      const copies = Object.fromEntries(
+        Object.entries(act.copies).map(([bucket, regions]) => [bucket, { regions }]),
+      );
+      return { ...nothing, add: [...act.nodes], copies, level: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM };
+    }
+    case 'remove-region':
+      return {
+        ...nothing,
+        removeRegions: [act.region],
+        regionsLost: act.lost,
+        confirm: act.lost ? clusterId : '',
+      };
     default:
       return nothing;
   }
@@ -185,10 +217,17 @@ function progressOf(act: OperatorAct, { members, change }: ClusterStatus): Progr
     isOneOf(stateOf(node), MemberState.MEMBER_STATE_MEMBER, MemberState.MEMBER_STATE_LEAVING);
   switch (act.kind) {
     case 'add':
+    case 'add-region': {
+      const state = stateOf(joiningOf(act)[0] as string);
+      return after(state === MemberState.MEMBER_STATE_MEMBER, state === MemberState.MEMBER_STATE_JOINING);
+    }
+    case 'name-region':
       return after(
-        stateOf(act.node) === MemberState.MEMBER_STATE_MEMBER,
-        stateOf(act.node) === MemberState.MEMBER_STATE_JOINING,
+        members.some(({ id, region }) => isIn(id) && region === act.region),
+        false,
       );
+    case 'remove-region':
+      return after(!members.some(({ id, region }) => isIn(id) && region === act.region), isRunning);
     case 'remove':
       return after(
         isOneOf(stateOf(act.node), MemberState.MEMBER_STATE_UNSPECIFIED, MemberState.MEMBER_STATE_WAITING),
@@ -203,6 +242,7 @@ function progressOf(act: OperatorAct, { members, change }: ClusterStatus): Progr
     case 'create-bucket':
       return 'to-do';
     case 'copies':
+    case 'region-copies':
       return change?.buckets.some(({ name }) => name === act.bucket) === true ? 'under-way' : 'to-do';
     case 'abort':
       return isRunning ? 'to-do' : 'reached';
@@ -219,6 +259,14 @@ function textOf(act: OperatorAct): string {
       return `create bucket ${act.name}`;
     case 'copies':
       return `have ${act.copies} copies in bucket ${act.bucket}`;
+    case 'name-region':
+      return `name the region ${act.region}`;
+    case 'add-region':
+      return `add a region with ${act.nodes.join(', ')}`;
+    case 'region-copies':
+      return `have the copies ${regionCopiesText(act.copies)} in bucket ${act.bucket}`;
+    case 'remove-region':
+      return `remove the region ${act.region}${act.lost ? ', which is lost' : ''}`;
     case 'abort':
       return 'abort';
     default:

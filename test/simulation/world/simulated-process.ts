@@ -5,6 +5,7 @@
 
 import pino from 'pino';
 import type { Config } from '../../../src/config/config.ts';
+import type { Network } from '../../../src/env/network.ts';
 import { type JoinClusterOptions, joinCluster } from '../../../src/node/join-cluster.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { NodeOverrides } from '../../../src/node/node-overrides.ts';
@@ -14,8 +15,14 @@ import type { SimulatedClock } from '../kernel/simulated-clock.ts';
 import { SimulatedEnv } from '../kernel/simulated-env.ts';
 import type { RegionsPlan, RepairPlan } from '../plan/seed-plan.ts';
 import type { SimulatedClientPort } from './client-port.ts';
-import type { ExchangeObserver } from './exchange-observer.ts';
-import { configText, defaultPorts, joinText, ownText, type Ports } from './node-config.ts';
+import {
+  configText,
+  defaultPorts,
+  joinText,
+  ownText,
+  type Ports,
+  withSwappedRegions,
+} from './node-config.ts';
 import { type NodeProgram, type ProgramOf, thisRelease } from './node-program.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -43,7 +50,8 @@ export interface ProcessDependencies {
   readonly network: SimulatedNetwork;
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
-  readonly exchanges: ExchangeObserver;
+  /** Lets the observers see the frames of each process. */
+  readonly observe: (network: Network) => Network;
   /** Called when the node reports an internal error, which no fault should cause. */
   readonly onBug: (node: string, problem: string) => void;
   /** Called when the node quarantines its outdated data and starts empty. */
@@ -91,6 +99,8 @@ export class SimulatedProcess {
   program: NodeProgram = thisRelease;
   /** Turned off when the faults end, because some fault injection points delay convergence. */
   takesRarePaths = true;
+  /** The two nodes whose regions are swapped in the configuration file, if any. */
+  swappedRegions: readonly string[] = [];
   readonly #deps: ProcessDependencies;
   readonly #options: ProcessOptions;
   readonly #machine: EventOwner;
@@ -161,7 +171,7 @@ export class SimulatedProcess {
   /** Starts the process, unless it is already running. */
   start(): void {
     if (this.#life !== undefined || this.#isOff) return;
-    const { world, network, disk, exchanges } = this.#deps;
+    const { world, network, disk, observe } = this.#deps;
     this.#lives++;
     if (this.#lives > 1) this.restarts++;
     this.startedMs = this.#deps.world.scheduler.nowMicros / 1_000;
@@ -182,7 +192,7 @@ export class SimulatedProcess {
     world.scheduler.at(world.scheduler.nowMicros, owner, eventKind.process, () => {
       const started = this.#startNode(life, program, {
         env,
-        network: exchanges.watch(this.id, disk, network.endpoint(this.id, owner)),
+        network: observe(network.endpoint(this.id, owner)),
         openEngine: disk.engineFor(owner),
         quarantine: async (path, stamp) => {
           this.#notify('quarantines its outdated data');
@@ -376,7 +386,7 @@ export class SimulatedProcess {
 
   #config(program: NodeProgram): Config {
     const ports = this.#configuredPorts;
-    const text = configText(this.#options, program.knobs, ports);
+    const text = configText(withSwappedRegions(this.#options, this.swappedRegions), program.knobs, ports);
     const join = this.#joins ? joinText(this.#options, ports) : '';
     const name = `${program.name} ${this.id} ${text}${ports.size > 0 ? join : ''}`;
     let config = configs.get(name);

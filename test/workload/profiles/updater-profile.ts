@@ -63,6 +63,7 @@ async function update(
     log.attempts = attempt;
     if (through.region !== undefined) log.request = { level, region: through.region };
     const result = await calls.update(request, through, drawTimeoutMs(random));
+    log.first ??= log.request && { ...log.request, returnedMs: recorder.nowMs };
     if (result.kind === 'answered') {
       recorder.endUpdate(log, 'done');
       return result.response.context;

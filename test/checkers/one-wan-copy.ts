@@ -1,0 +1,36 @@
+/**
+ * While nothing fails, a write's record crosses into each other region once. So no record may cross twice, and no more records may
+ * cross than there were writes. The runs that this checker applies to have no retries, which would send a record again.
+ *
+ * Not counted: repairs, and a request that a region without copies forwards.
+ */
+
+import { violationOf } from './attempt-text.ts';
+import type { KeyHistory, Violation } from './history.ts';
+
+/** A record that a node sent to another region to replicate a write. */
+export interface WanCopy {
+  readonly bucket: string;
+  readonly key: string;
+  readonly toRegion: string;
+  /** In hexadecimal. */
+  readonly record: string;
+  readonly atMs: number;
+}
+
+const name = 'one-wan-copy';
+
+export function oneWanCopy(key: KeyHistory, copies: readonly WanCopy[]): readonly Violation[] {
+  const writes = key.attempts.filter(
+    ({ kind, outcome }) => kind === 'write' && outcome.kind !== 'not-applied',
+  );
+  const own = copies.filter((copy) => copy.bucket === key.bucket && copy.key === key.key);
+  return [...Map.groupBy(own, ({ toRegion }) => toRegion)].flatMap(([region, sent]) => {
+    const again = sent.find(({ record }, at) => sent.findIndex((copy) => copy.record === record) < at);
+    if (again !== undefined)
+      return [violationOf(name, key, [], again.atMs, `the same record was sent to ${region} twice`)];
+    if (sent.length <= writes.length) return [];
+    const message = `${sent.length} records were sent to ${region} for ${writes.length} writes`;
+    return [violationOf(name, key, [], (sent.at(-1) as WanCopy).atMs, message)];
+  });
+}
