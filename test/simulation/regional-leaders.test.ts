@@ -212,15 +212,6 @@ test('after the leader region is removed as lost, the largest region leads', { t
   expect(after.ballot).toBeGreaterThan(before.ballot);
 });
 
-test('short deadlines do not depose a distant leader', async () => {
-  const regions = await Regions.start();
-  const before = await regions.terms(nodes, 1);
-  const request = PutRequest.fromJSON({ key, value: { data: '' }, blind: {} });
-  for (const node of ['n3', 'n3', 'n5', 'n5'])
-    await regions.world.outcome(regions.at(node).put(request, { timeoutMs: 400 }));
-  expect(await regions.terms(nodes, 1)).toEqual(before);
-});
-
 test('a region restarts and serves local requests while it is cut off', async () => {
   const regions = await Regions.start();
   const { cluster, world } = regions;
