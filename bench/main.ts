@@ -19,6 +19,7 @@ import { runNodes } from './commands/nodes.ts';
 import { runOverload } from './commands/overload.ts';
 import { type PeersOptions, runCassandra, runPeers } from './commands/peers.ts';
 import { runRatios } from './commands/ratios.ts';
+import { runRegions } from './commands/regions.ts';
 import { runScale, type ScaleOptions } from './commands/scale.ts';
 import { runScan } from './commands/scan.ts';
 import { runSizes } from './commands/sizes.ts';
@@ -30,6 +31,7 @@ import { runYcsb } from './commands/ycsb-run.ts';
 import { runCounters } from './profiling/counters.ts';
 import { type Language, languages } from './real-clients/install.ts';
 import { chosenRows, workloadNames } from './real-clients/workloads.ts';
+import { type RegionsFlags, regionRowNames } from './regions/options.ts';
 import { renderReport, runReport } from './report/report.ts';
 import { type Session, type SessionOptions, withSession } from './session.ts';
 import { prepareCassandra } from './targets/cassandra-jars.ts';
@@ -275,6 +277,17 @@ measuring('earlier', 'compare gets and puts with each earlier release, in ten ro
         commits: flags.commits,
       }),
     ),
+  );
+
+measuring('regions', 'check the latency, traffic, lag and memory targets of multi-region clusters (35 minutes)')
+  .option('--rows <list>', 'the measurements to run', namesOf(regionRowNames), [...regionRowNames])
+  .option('--keys <count>', 'number of keys (default: 100000, or 5000 with --quick)', count(50_000_000))
+  .option('--load-percent <count>', 'the load, as a percentage of peak throughput', count(100), 30)
+  .option('--cut-seconds <count>', 'length of a cut or a bandwidth limit (default: 60)', count(3_600))
+  .option('--long-cut-seconds <count>', 'length of the cut in "memory" (default: 600)', count(86_400))
+  .option('--commit <name>', 'the commit that "single-region" compares with', untaggedReleases.at(-1))
+  .action((flags: CommonFlags & RegionsFlags) =>
+    withSession(flags, (session) => runRegions(session, flags)),
   );
 
 measuring('ycsb', 'run YCSB A, B, C, D and F on Kindred and etcd (2 minutes)')

@@ -247,6 +247,7 @@ export const resultKinds = [
   'steady',
   'earlier',
   'ratios',
+  'regions',
 ] as const;
 export type ResultKind = (typeof resultKinds)[number];
 

@@ -40,6 +40,20 @@ const cpuTimesMax = 1.05;
 
 /** Returns exit code 0 if nothing failed and every load was measured to use at most 5% more CPU. Throws if a commit is unknown. */
 export async function runEarlier(session: Session, options: EarlierOptions): Promise<number> {
+  const { rows, failures } = await compareWithEarlier(session, options);
+  return failures > 0 || !rows.every(({ cpu }) => cpu <= cpuTimesMax) ? 1 : 0;
+}
+
+interface EarlierRow extends PairRatios {
+  readonly name: string;
+  readonly commit: string;
+}
+
+/** Measures each load, and prints and saves the results. */
+export async function compareWithEarlier(
+  session: Session,
+  options: EarlierOptions,
+): Promise<{ readonly rows: readonly EarlierRow[]; readonly failures: number }> {
   const commits = await Promise.all(options.commits.map(hashOf));
   const checkouts = await Promise.all(commits.map(checkoutOfRelease));
   const clusters = [await session.kindred()];
@@ -49,7 +63,7 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
       session.warm(await startKindred({ directory, engine: session.engine, checkout }));
     clusters.push(await session.own(directory, start));
   }
-  const rows: (PairRatios & { readonly name: string; readonly commit: string })[] = [];
+  const rows: EarlierRow[] = [];
   let failures = 0;
   const failureLines: string[] = [];
   const sides = ['this checkout', ...commits.map((commit) => commit.slice(0, 8))];
@@ -73,7 +87,7 @@ export async function runEarlier(session: Session, options: EarlierOptions): Pro
   if (failures > 0) say(`${failures} operations FAILED, so the results are unreliable`);
   for (const line of failureLines) say(`  ${line}`);
   await session.keepResults('earlier', { options, rows, failures, failureLines });
-  return failures > 0 || !rows.every(({ cpu }) => cpu <= cpuTimesMax) ? 1 : 0;
+  return { rows, failures };
 }
 
 /** Computes a ratio for each pair of rounds, because machine speed drifts. `cpu` is NaN if CPU time is unavailable. */
@@ -97,7 +111,7 @@ export function failureTexts(
 }
 
 /** Resolves a name to a commit hash. Checkouts are cached by name, and the meaning of a name such as `HEAD~1` changes. */
-async function hashOf(name: string): Promise<string> {
+export async function hashOf(name: string): Promise<string> {
   const { exitCode, output } = await runCommand('git', [
     'rev-parse',
     '--verify',

@@ -17,7 +17,10 @@ import type { ClientJob, ClientResult } from './typescript/main.ts';
 /** Only the Go program supports direct routing and a shared pipeline. */
 export type StoreName = 'kindred' | 'kindred-routed' | 'kindred-pipeline' | 'etcd';
 
-export type Job = Omit<ClientJob, 'keyPrefix'>;
+export interface Job extends Omit<ClientJob, 'keyPrefix'> {
+  /** The size of the values that the bucket was filled with, which selects the keys. Defaults to `storedValueBytes`. */
+  readonly filledValueBytes?: number;
+}
 
 /** The result of one job. Server CPU and memory are NaN without /proc. */
 export interface Figures {
@@ -31,11 +34,12 @@ export interface Figures {
   readonly nodeMiB: number;
   readonly failures: number;
   readonly firstError: string;
+  /** See `ClientJob.quantiles`. */
+  readonly quantilesMs?: readonly number[];
 }
 
 /** The size of the values that the stores are filled with. */
 export const storedValueBytes = 100;
-const keyPrefix = keyName(storedValueBytes, 0).slice(0, -8);
 /** More than any client reaches, so that a job doesn't repeat its sequence of keys. */
 const callsPerSecondMax = 100_000;
 /** etcd's clients have no default deadline. */
@@ -72,6 +76,7 @@ export class LoadProgram {
    */
   async run(job: Job, idleSecondsMax = 3): Promise<Figures> {
     const cluster = this.#cluster;
+    const keyPrefix = keyName(job.filledValueBytes ?? storedValueBytes, 0).slice(0, -8);
     const cpuBefore = totalCpuMicros(cluster);
     const [result, samples] = await withMemory(cluster, this.#send({ ...job, keyPrefix }));
     await untilIdle(cluster, idleSecondsMax);
@@ -143,7 +148,7 @@ export function uniformJob(directory: string, load: UniformLoad): Job {
 
 /** Takes the maximum of the memory and the median of each other figure, and adds up the failures. */
 export function medianFigures(rounds: readonly Figures[]): Figures {
-  const of = (name: Exclude<keyof Figures, 'firstError'>): number => median(rounds.map((each) => each[name]));
+  const of = (name: Exclude<keyof Figures, 'firstError' | 'quantilesMs'>): number => median(rounds.map((each) => each[name]));
   return {
     perSecond: of('perSecond'),
     p50Ms: of('p50Ms'),

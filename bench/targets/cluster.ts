@@ -1,13 +1,13 @@
 import type { Driver } from '../load/driver.ts';
 import type { LoadJob, LoadSamples } from '../load/load-job.ts';
-import type { ServerProcess } from './server-process.ts';
+import type { Server, ServerProcess } from './server-process.ts';
 
 /** The running servers of a system under test. */
 export interface Cluster {
   /** `host:port` of each member, for clients. */
   readonly endpoints: readonly string[];
   /** In the order of `endpoints`. */
-  readonly processes: readonly ServerProcess[];
+  readonly processes: readonly Server[];
   /** Replaces the built-in generator for protocols that it doesn't speak. It is stopped with the cluster. */
   readonly driver?: ClusterDriver;
 }

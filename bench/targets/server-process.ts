@@ -41,6 +41,9 @@ export interface Memory {
   readonly mappedBytes: number;
 }
 
+/** What a benchmark needs from a running server. */
+export type Server = Pick<ServerProcess, 'cpuMicros' | 'memory' | 'assertRunning' | 'stop'>;
+
 export class ServerProcess {
   readonly #command: ServerCommand;
   readonly #child: ChildProcess;
@@ -70,28 +73,13 @@ export class ServerProcess {
   /** Returns the CPU time of all threads in microseconds, or `undefined` if /proc is unavailable. */
   cpuMicros(): number | undefined {
     this.assertRunning();
-    let stat: string;
-    try {
-      stat = readFileSync(`/proc/${this.#child.pid}/stat`, 'utf8');
-    } catch {
-      return undefined;
-    }
-    // The program name in parentheses can contain any character. utime and stime are fields 14 and 15.
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-    return ((Number(fields[11]) + Number(fields[12])) * 1_000_000) / ticksPerSecond;
+    return cpuMicrosOf(this.#child.pid);
   }
 
   /** Returns `undefined` if /proc is unavailable. */
   memory(): Memory | undefined {
     this.assertRunning();
-    try {
-      const status = readFileSync(`/proc/${this.#child.pid}/status`, 'utf8');
-      const bytes = (field: string): number =>
-        Number(new RegExp(`^${field}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) * 1024;
-      return { residentBytes: bytes('VmRSS'), ownBytes: bytes('RssAnon'), mappedBytes: bytes('RssFile') };
-    } catch {
-      return undefined;
-    }
+    return memoryOf(this.#child.pid);
   }
 
   /** Throws an error with the last lines of the log if the process has exited. */
@@ -128,6 +116,29 @@ export class ServerProcess {
 
   #logTail(): string {
     return readFileSync(this.#command.logPath, 'utf8').slice(-logTailBytes);
+  }
+}
+
+export function cpuMicrosOf(pid: number | undefined): number | undefined {
+  let stat: string;
+  try {
+    stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
+  } catch {
+    return undefined;
+  }
+  // The program name in parentheses can contain any character. utime and stime are fields 14 and 15.
+  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  return ((Number(fields[11]) + Number(fields[12])) * 1_000_000) / ticksPerSecond;
+}
+
+export function memoryOf(pid: number | undefined): Memory | undefined {
+  try {
+    const status = readFileSync(`/proc/${pid}/status`, 'utf8');
+    const bytes = (field: string): number =>
+      Number(new RegExp(`^${field}:\\s+(\\d+) kB`, 'm').exec(status)?.[1]) * 1024;
+    return { residentBytes: bytes('VmRSS'), ownBytes: bytes('RssAnon'), mappedBytes: bytes('RssFile') };
+  } catch {
+    return undefined;
   }
 }
 

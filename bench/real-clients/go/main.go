@@ -23,19 +23,20 @@ import (
 )
 
 type job struct {
-	Bucket, KeysPath, KeyPrefix                string
-	Callers, PerSecond, PutPercent, ValueBytes int
-	Seconds                                    float64
+	Bucket, KeysPath, KeyPrefix                           string
+	Callers, PerSecond, PutPercent, ValueBytes, Quantiles int
+	Seconds                                               float64
 }
 
 type result struct {
-	Calls      int     `json:"calls"`
-	Seconds    float64 `json:"seconds"`
-	P50Ms      float64 `json:"p50Ms"`
-	P99Ms      float64 `json:"p99Ms"`
-	CPUMicros  int64   `json:"cpuMicros"`
-	Failures   int     `json:"failures"`
-	FirstError string  `json:"firstError"`
+	Calls       int       `json:"calls"`
+	Seconds     float64   `json:"seconds"`
+	P50Ms       float64   `json:"p50Ms"`
+	P99Ms       float64   `json:"p99Ms"`
+	CPUMicros   int64     `json:"cpuMicros"`
+	Failures    int       `json:"failures"`
+	FirstError  string    `json:"firstError"`
+	QuantilesMs []float64 `json:"quantilesMs,omitempty"`
 }
 
 type store struct {
@@ -159,6 +160,9 @@ func run(s store, j job, keys []byte) (r result) {
 	if r.Calls > 0 {
 		slices.Sort(times)
 		r.P50Ms, r.P99Ms = float64(times[r.Calls/2])/1e6, float64(times[r.Calls*99/100])/1e6
+		for i := range j.Quantiles {
+			r.QuantilesMs = append(r.QuantilesMs, float64(times[r.Calls*(2*i+1)/(2*j.Quantiles)])/1e6)
+		}
 	}
 	return r
 }

@@ -25,6 +25,8 @@ export interface ClientJob {
   readonly putPercent: number;
   readonly valueBytes: number;
   readonly seconds: number;
+  /** The number of evenly spaced latency quantiles to report. Only the Go program supports this field. */
+  readonly quantiles?: number;
 }
 
 export interface ClientResult {
@@ -38,6 +40,7 @@ export interface ClientResult {
   readonly cpuMicros: number;
   readonly failures: number;
   readonly firstError: string;
+  readonly quantilesMs?: readonly number[];
 }
 
 interface Store {

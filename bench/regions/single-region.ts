@@ -1,0 +1,92 @@
+/** The measurements on clusters without regions. */
+
+import { isDeepStrictEqual } from 'node:util';
+import { Client } from '../../clients/typescript/src/index.ts';
+import { Wan } from '../../src/cli/dev/wan.ts';
+import { RealCluster, type RealNode } from '../../test/support/clusters/real-cluster.ts';
+import { checkoutOfRelease } from '../../tools/releases.ts';
+import { compareWithEarlier, hashOf } from '../commands/earlier.ts';
+import { fill } from '../commands/load.ts';
+import { keyName } from '../load/request-template.ts';
+import { drawKeys, LoadProgram } from '../real-clients/load-program.ts';
+import { valueBytes } from './options.ts';
+import { atLeast, atMost, type Result } from './targets.ts';
+import { clusterOf, nodeOptions, type Setup } from './testbed.ts';
+
+const rollbackKeys = 1_000;
+
+/**
+ * Returns the bytes that a coordinator sends to one replica for each put. It counts them with the same proxies as the WAN's bytes,
+ * in a cluster of its own, because proxies between local nodes would add to the latency in the other measurements.
+ */
+export async function localBytesPerPut({ session, options, client }: Setup): Promise<number> {
+  await using stack = new AsyncDisposableStack();
+  const cluster = stack.use(await RealCluster.plan(nodeOptions(session, 'local-bytes')));
+  const { nodes } = cluster;
+  const links = new Wan(nodes.map(({ id }) => id));
+  stack.defer(() => links.close());
+  for (const node of nodes) {
+    const routes = nodes
+      .filter((peer) => peer !== node)
+      .map(async ({ id, host, ports }) => {
+        const port = await links.proxy(node.id, id, ports.peer);
+        return { host, peer_port: ports.peer, via_host: host, via_port: port };
+      });
+    node.start(['--set', `peers.routes=${JSON.stringify(await Promise.all(routes))}`]);
+  }
+  await cluster.ready();
+  const program = stack.use(new LoadProgram(client, 'kindred', clusterOf(nodes.slice(0, 1), nodes)));
+  const [seconds, perSecond] = [options.seconds, 500];
+  const keysPath = drawKeys(cluster.directory, 'uniform', { keys: options.keys, seconds: 1 });
+  const link = links.link('n1', 'n2');
+  const before = link.bytes;
+  const job = { bucket: 'default', keysPath, seconds, perSecond, valueBytes, callers: 0, putPercent: 100 };
+  const { failures, firstError } = await program.run({ ...job, filledValueBytes: valueBytes }, 0);
+  if (failures > 0) throw new Error(`${failures} puts failed in a single region; the first: ${firstError}`);
+  return (link.bytes - before) / (seconds * perSecond);
+}
+
+export async function singleRegion(setup: Setup): Promise<Result[]> {
+  const { session, options } = setup;
+  const commit = await hashOf(options.commit);
+  const compatibility = await rollBack(setup, await checkoutOfRelease(commit));
+  const times = options.quick
+    ? { rounds: 1, warmUpMs: 150, windowMs: 500 }
+    : { rounds: 10, warmUpMs: 300, windowMs: 1_000 };
+  const { rows, failures } = await compareWithEarlier(session, { ...times, commits: [commit] });
+  await session.stopAll();
+  return [
+    ...rows.map(({ name, commit: earlier, rate }) => atLeast(`single region: ${name} / earlier`, rate, 0.97, earlier)),
+    atMost('single region: errors', failures, 0),
+    ...compatibility,
+  ];
+}
+
+/** Starts the earlier commit on the files that this checkout wrote. A release refuses to open a newer format. */
+async function rollBack({ session }: Setup, checkout: string): Promise<Result[]> {
+  await using cluster = await RealCluster.start(nodeOptions(session, 'rollback'));
+  const { nodes } = cluster;
+  const { endpoints } = clusterOf(nodes, nodes);
+  const placement = async (): Promise<unknown> => {
+    const { hash, partitionBits, replication, homes } = await (nodes[0] as RealNode).topology.getPlacement({});
+    return { hash, partitionBits, replication, homes };
+  };
+  await fill({ endpoints }, { target: 'kindred', keys: rollbackKeys, valueBytes });
+  const own = await placement();
+  await Promise.all(nodes.map((node) => node.kill('SIGTERM')));
+  for (const node of nodes) {
+    node.runsFrom(checkout);
+    node.start();
+  }
+  await cluster.ready();
+  using client = new Client(endpoints);
+  let unreadable = 0;
+  for (let key = 0; key < rollbackKeys; key++) {
+    const result = await client.get('default', keyName(valueBytes, key), { consistency: 'ALL' });
+    if (result.state !== 'found' || result.value.data.length !== valueBytes) unreadable++;
+  }
+  return [
+    atMost('single region: placement tables that differ', isDeepStrictEqual(own, await placement()) ? 0 : 1, 0),
+    atMost('single region: keys unreadable after a rollback', unreadable, 0, `${rollbackKeys} keys`),
+  ];
+}
