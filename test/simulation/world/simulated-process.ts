@@ -388,7 +388,7 @@ export class SimulatedProcess {
     const ports = this.#configuredPorts;
     const text = configText(withSwappedRegions(this.#options, this.swappedRegions), program.knobs, ports);
     const join = this.#joins ? joinText(this.#options, ports) : '';
-    const name = `${program.name} ${this.id} ${text}${ports.size > 0 ? join : ''}`;
+    const name = `${program.name} ${this.id} ${text}${ports.size > 0 || this.#options.regions !== undefined ? join : ''}`;
     let config = configs.get(name);
     if (config === undefined) {
       ({ config } = program.parseConfig({
