@@ -279,16 +279,17 @@ measuring('earlier', 'compare gets and puts with each earlier release, in ten ro
     ),
   );
 
-measuring('regions', 'check the latency, traffic, lag and memory targets of multi-region clusters (35 minutes)')
+measuring(
+  'regions',
+  'check the latency, traffic, lag and memory targets of multi-region clusters (35 minutes)',
+)
   .option('--rows <list>', 'the measurements to run', namesOf(regionRowNames), [...regionRowNames])
   .option('--keys <count>', 'number of keys (default: 100000, or 5000 with --quick)', count(50_000_000))
   .option('--load-percent <count>', 'the load, as a percentage of peak throughput', count(100), 30)
   .option('--cut-seconds <count>', 'length of a cut or a bandwidth limit (default: 60)', count(3_600))
   .option('--long-cut-seconds <count>', 'length of the cut in "memory" (default: 600)', count(86_400))
   .option('--commit <name>', 'the commit that "single-region" compares with', untaggedReleases.at(-1))
-  .action((flags: CommonFlags & RegionsFlags) =>
-    withSession(flags, (session) => runRegions(session, flags)),
-  );
+  .action((flags: CommonFlags & RegionsFlags) => withSession(flags, (session) => runRegions(session, flags)));
 
 measuring('ycsb', 'run YCSB A, B, C, D and F on Kindred and etcd (2 minutes)')
   .option('--keys <count>', 'number of keys to load first', count(50_000_000), 10_000)

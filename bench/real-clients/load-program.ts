@@ -148,7 +148,8 @@ export function uniformJob(directory: string, load: UniformLoad): Job {
 
 /** Takes the maximum of the memory and the median of each other figure, and adds up the failures. */
 export function medianFigures(rounds: readonly Figures[]): Figures {
-  const of = (name: Exclude<keyof Figures, 'firstError' | 'quantilesMs'>): number => median(rounds.map((each) => each[name]));
+  const of = (name: Exclude<keyof Figures, 'firstError' | 'quantilesMs'>): number =>
+    median(rounds.map((each) => each[name]));
   return {
     perSecond: of('perSecond'),
     p50Ms: of('p50Ms'),

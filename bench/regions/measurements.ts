@@ -64,7 +64,8 @@ export async function steadyLag(testbed: Testbed): Promise<Result[]> {
     await testbed.caughtUp();
     const endMs = performance.now() + 2 * testbed.options.rounds * intervalSeconds * 1000;
     let seconds = 0;
-    for (; performance.now() < endMs; await sleep(250)) seconds = Math.max(seconds, await testbed.lagSeconds());
+    for (; performance.now() < endMs; await sleep(250))
+      seconds = Math.max(seconds, await testbed.lagSeconds());
     return seconds;
   };
   const [seconds] = await testbed.runUntil(largest());
@@ -129,7 +130,12 @@ export async function cut(testbed: Testbed, localBytes: number): Promise<Result[
     ...latencyResults('cut', during, underFault),
     ...latencyResults('catch-up', after, underFault),
     atMost('catch-up: WAN bytes / local bytes', bytes / localBytes, 2, bytesText(bytes, localBytes)),
-    atMost('catch-up: time / length of the cut', seconds / cutSeconds, 1, `${seconds.toFixed(1)} vs. ${cutSeconds} s`),
+    atMost(
+      'catch-up: time / length of the cut',
+      seconds / cutSeconds,
+      1,
+      `${seconds.toFixed(1)} vs. ${cutSeconds} s`,
+    ),
   ];
 }
 

@@ -56,7 +56,9 @@ export async function singleRegion(setup: Setup): Promise<Result[]> {
   const { rows, failures } = await compareWithEarlier(session, { ...times, commits: [commit] });
   await session.stopAll();
   return [
-    ...rows.map(({ name, commit: earlier, rate }) => atLeast(`single region: ${name} / earlier`, rate, 0.97, earlier)),
+    ...rows.map(({ name, commit: earlier, rate }) =>
+      atLeast(`single region: ${name} / earlier`, rate, 0.97, earlier),
+    ),
     atMost('single region: errors', failures, 0),
     ...compatibility,
   ];
@@ -68,7 +70,9 @@ async function rollBack({ session }: Setup, checkout: string): Promise<Result[]>
   const { nodes } = cluster;
   const { endpoints } = clusterOf(nodes, nodes);
   const placement = async (): Promise<unknown> => {
-    const { hash, partitionBits, replication, homes } = await (nodes[0] as RealNode).topology.getPlacement({});
+    const { hash, partitionBits, replication, homes } = await (nodes[0] as RealNode).topology.getPlacement(
+      {},
+    );
     return { hash, partitionBits, replication, homes };
   };
   await fill({ endpoints }, { target: 'kindred', keys: rollbackKeys, valueBytes });
@@ -86,7 +90,11 @@ async function rollBack({ session }: Setup, checkout: string): Promise<Result[]>
     if (result.state !== 'found' || result.value.data.length !== valueBytes) unreadable++;
   }
   return [
-    atMost('single region: placement tables that differ', isDeepStrictEqual(own, await placement()) ? 0 : 1, 0),
+    atMost(
+      'single region: placement tables that differ',
+      isDeepStrictEqual(own, await placement()) ? 0 : 1,
+      0,
+    ),
     atMost('single region: keys unreadable after a rollback', unreadable, 0, `${rollbackKeys} keys`),
   ];
 }

@@ -70,7 +70,11 @@ export class Testbed {
   static async start(setup: Setup, shape: Shape): Promise<Testbed> {
     notify(`starting and filling the ${shape.name} cluster`);
     const { regions, buckets } = shape;
-    const nodes = await RegionalCluster.start({ ...nodeOptions(setup.session, shape.name), regions, buckets });
+    const nodes = await RegionalCluster.start({
+      ...nodeOptions(setup.session, shape.name),
+      regions,
+      buckets,
+    });
     const testbed = new Testbed(nodes, setup, shape);
     try {
       await testbed.#prepare();
@@ -163,7 +167,13 @@ export class Testbed {
   async #prepare(): Promise<void> {
     const { keys, seconds, rounds, loadPercent } = this.options;
     const { name, bucket, isLinearizable } = this.#shape;
-    await fill(this.cluster, { target: 'kindred', keys, valueBytes, bucket, acceptsAnyLevel: !isLinearizable });
+    await fill(this.cluster, {
+      target: 'kindred',
+      keys,
+      valueBytes,
+      bucket,
+      acceptsAnyLevel: !isLinearizable,
+    });
     const peaks: number[] = [];
     for (let round = 0; round <= rounds; round++) {
       const job = { ...this.#job('put', seconds), bucket, seconds, callers: 64, putPercent: 50 };
@@ -199,7 +209,10 @@ export function nodeOptions(session: Session, name: string): RealClusterOptions 
 }
 
 export function clusterOf(called: readonly RealNode[], all: readonly RealNode[]): Cluster {
-  return { endpoints: called.map(({ host, ports }) => `${host}:${ports.client}`), processes: all.map(serverOf) };
+  return {
+    endpoints: called.map(({ host, ports }) => `${host}:${ports.client}`),
+    processes: all.map(serverOf),
+  };
 }
 
 function serverOf(node: RealNode): Server {
