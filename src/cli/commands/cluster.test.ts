@@ -127,6 +127,10 @@ test('every option of a plan reaches the cluster, and can be repeated', async ()
 test.each([
   [['plan'], 'specify a change'],
   [['plan', '--weight', 'n1=heavy'], 'the weight must be a number'],
+  [['plan', '--lost'], '--lost needs the ID of a member'],
+  [['plan', '--copies', 'eu=3'], 'such as carts:eu=3,us=3'],
+  [['plan', '--copies', 'carts:eu=3,eu=2'], 'list each region once'],
+  [['plan', '--copies', 'carts:eu=3', '--copies', 'carts:us=3'], 'is listed twice'],
   [['plan', '--replace', 'n2'], 'It must have the form old=new'],
   [['apply'], "missing required argument 'plan'"],
   [['grow'], "unknown command 'grow'"],
