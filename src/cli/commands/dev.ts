@@ -5,8 +5,9 @@ import { collect, parseCount } from '../client/request-options.ts';
 import { DataFolder, FolderError } from '../dev/data-folder.ts';
 import { childEnvironment } from '../dev/dev-cluster.ts';
 import { type DevFlags, HOST, serverFlagsOf } from '../dev/node-flags.ts';
-import { busyPorts, NODES_MAX, planPorts, portsOf } from '../dev/port-plan.ts';
+import { busyPorts, foundersOf, NODES_MAX, planPorts, portsOf } from '../dev/port-plan.ts';
 import type { RunCommandLine } from '../dev/prompt-client.ts';
+import { parseDelayMs, parseRegions } from '../dev/region-flags.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
 import { type Terminal, UsageError } from '../output/terminal.ts';
 import type { CommandContext } from '../run-command.ts';
@@ -15,6 +16,11 @@ import { loadConfig } from '../server/server-settings.ts';
 /** Lets the interactive prompt run other commands. */
 export interface DevContext extends CommandContext {
   readonly runCommandLine: RunCommandLine;
+}
+
+interface TypedFlags extends Omit<DevFlags, 'regions'> {
+  readonly regions?: string;
+  readonly delay?: string;
 }
 
 export function addDevCommand(program: Command, context: DevContext): void {
@@ -26,11 +32,24 @@ export function addDevCommand(program: Command, context: DevContext): void {
       '\nEach node runs in its own process, and their logs are merged. When all nodes are ready, the command\n' +
         'prints their addresses, the URL of the web console and some commands to try. Ctrl-C stops the\n' +
         'cluster within seconds, and a second Ctrl-C stops it immediately.\n\n' +
-        'The data directory remembers the number of nodes and the storage engine, and rejects different\n' +
-        'values. If you kill an ephemeral cluster with "kill -9", the next ephemeral cluster removes its\n' +
-        'temporary directory.',
+        'The data directory remembers the number of nodes, the regions and the storage engine, and rejects\n' +
+        'different values. If you kill an ephemeral cluster with "kill -9", the next ephemeral cluster\n' +
+        'removes its temporary directory.',
     )
-    .option('--nodes <count>', 'number of nodes, up to 50', parseCount, 3)
+    .option(
+      '--nodes <count>',
+      'number of nodes, or of nodes in each region; up to 50 in total',
+      parseCount,
+      3,
+    )
+    .option(
+      '--regions <names>',
+      'create the cluster in up to five regions, such as eu,us; the default bucket gets copies in each, and uses local quorums',
+    )
+    .option(
+      '--delay <duration>',
+      'round-trip time between the regions, such as 80ms (default: the previous value, or 0)',
+    )
     .option(
       '--port-base <port>',
       'first client port; peer ports start 100 higher, HTTP ports 200 higher, and the console is 300 higher',
@@ -58,7 +77,7 @@ export function addDevCommand(program: Command, context: DevContext): void {
         .argParser(collect)
         .default([], 'none'),
     )
-    .action(async (flags: DevFlags) => {
+    .action(async (flags: TypedFlags) => {
       try {
         context.exit(await runDev(flags, context));
       } catch (error) {
@@ -73,15 +92,26 @@ export function addDevCommand(program: Command, context: DevContext): void {
     });
 }
 
-async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
+async function runDev(typed: TypedFlags, context: DevContext): Promise<number> {
   const { terminal, runCommandLine } = context;
-  if (flags.nodes > NODES_MAX)
-    throw new UsageError(`--nodes is ${flags.nodes}, but must be at most ${NODES_MAX}`);
-  if (flags.portBase + 200 + flags.nodes > 65_536)
+  const remembered = typed.ephemeral === true ? undefined : DataFolder.regionsIn(typed.data);
+  const regions = typed.regions === undefined ? remembered : parseRegions(typed.regions);
+  const flags: DevFlags = { ...typed, regions };
+  const delayMs = typed.delay === undefined ? undefined : parseDelayMs(typed.delay, '--delay');
+  if (delayMs !== undefined && (regions?.length ?? 1) < 2)
+    throw new UsageError(
+      '--delay applies between regions, so it requires at least two, as in --regions eu,us',
+    );
+  const nodesMax = Math.floor(NODES_MAX / (regions?.length ?? 1));
+  if (flags.nodes > nodesMax)
+    throw new UsageError(
+      `--nodes is ${flags.nodes}, but must be at most ${nodesMax}${nodesMax < NODES_MAX ? ` with ${regions?.length} regions` : ''}`,
+    );
+  if (flags.portBase + 200 + foundersOf(flags) > 65_536)
     throw new UsageError(`--port-base ${flags.portBase} is too high`);
   if (flags.ephemeral === true && flags.data !== undefined)
     throw new UsageError('--ephemeral and --data cannot be used together');
-  const ports = planPorts(flags.nodes, flags.portBase);
+  const ports = planPorts(foundersOf(flags), flags.portBase);
   // Validate the configuration once here, instead of letting every node log the same error.
   const { config } = loadConfig(
     serverFlagsOf(flags, portsOf('n1', flags.portBase), '.', []),
@@ -100,7 +130,7 @@ async function runDev(flags: DevFlags, context: DevContext): Promise<number> {
   // Imported on demand, because the session loads the storage engines, which --help doesn't need.
   const { runSession } = await import('../dev/dev-session.ts');
   const parts = { flags, terminal, runCommandLine, config };
-  const made = { nodes: flags.nodes, engine: flags.engine, secure: flags.secure };
+  const made = { nodes: flags.nodes, engine: flags.engine, secure: flags.secure, regions, delayMs };
   if (flags.ephemeral !== true) {
     return await runSession({ ...parts, folder: DataFolder.open(flags.data, made) });
   }

@@ -10,15 +10,22 @@ export interface LinksMessage {
   readonly sequence: number;
   /** The peer ports of the nodes that this node can't reach. */
   readonly cutPorts: readonly number[];
+  /**
+   * The ports of the proxies that lead to other regions, by peer port. Unlike the `peers.routes` setting, they cover the nodes that
+   * are added while this node runs.
+   */
+  readonly routes?: Readonly<Record<number, number>>;
 }
 
 /** The state of one node's links to its peers. */
 export class PeerLinks {
   #cutPorts: ReadonlySet<number> = new Set();
+  #routes: Readonly<Record<number, number>> = {};
   /** The streams that have lost a frame. */
   readonly #broken = new Set<CuttableStream>();
 
-  update({ cutPorts }: LinksMessage): void {
+  update({ cutPorts, routes = {} }: LinksMessage): void {
+    this.#routes = routes;
     this.#cutPorts = new Set(cutPorts);
     // A stream must deliver all frames in order, so one that has lost a frame can't resume.
     for (const stream of this.#broken) if (!this.#cutPorts.has(stream.port)) stream.reset();
@@ -29,8 +36,9 @@ export class PeerLinks {
       listen: (address, accept): Promise<Listener> => network.listen(address, accept),
       dial: (address, channel): FrameStream => {
         const isCut = (): boolean => this.#cutPorts.has(address.port);
+        const port = this.#routes[address.port] ?? address.port;
         // Don't connect during a cut, because a refused connection would reveal that the peer is down.
-        const inner = isCut() ? undefined : network.dial(address, channel);
+        const inner = isCut() ? undefined : network.dial({ ...address, port }, channel);
         return new CuttableStream({ inner, port: address.port, isCut, broken: this.#broken });
       },
     };

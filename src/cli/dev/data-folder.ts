@@ -4,16 +4,22 @@ import { join, resolve } from 'node:path';
 import { makeDirectory } from '../../storage/data-directory/make-directory.ts';
 import { expandHome } from '../home-path.ts';
 import { UsageError } from '../output/terminal.ts';
-import { isDevNode, NODES_MAX, numberOf } from './port-plan.ts';
+import { foundersOf, foundingRegionOf, isDevNode, NODES_MAX, numberOf } from './port-plan.ts';
 
 const folderDefault = './.kindred/dev';
 
 /** The settings that the directory was created with. A cluster with a different node count or engine would not find the data. */
 interface Made {
+  /** The number of founding nodes in each region, or in total if there are no regions. */
   readonly nodes: number;
   readonly engine: string;
   /** True if the cluster uses TLS. If undefined, the setting from the previous run is used. */
   readonly secure?: boolean | undefined;
+  readonly regions?: readonly string[] | undefined;
+  /** The round-trip time between the regions. If undefined, the setting from the previous run is used. */
+  readonly delayMs?: number | undefined;
+  /** The regions of the nodes that were added later, by ID. */
+  readonly added?: Readonly<Record<string, string>> | undefined;
 }
 
 /** The data directory is unusable because of a storage problem, not a usage error. */
@@ -23,28 +29,51 @@ export class FolderError extends Error {
 
 export class DataFolder {
   readonly path: string;
-  readonly #made: Made;
+  #made: Made;
 
   private constructor(path: string, made: Made) {
     this.path = path;
     this.#made = made;
   }
 
+  /** Returns the regions that the directory was created with, if any. Throws FolderError if the directory is unusable. */
+  static regionsIn(data: string | undefined): readonly string[] | undefined {
+    const path = pathOf(data);
+    try {
+      return readMade(path)?.regions;
+    } catch (error) {
+      throw folderError(path, error as NodeJS.ErrnoException);
+    }
+  }
+
   /** Throws UsageError if the directory was created with different settings, and FolderError if it is unusable. */
   static open(data: string | undefined, made: Made): DataFolder {
-    const path = resolve(expandHome(data ?? folderDefault));
+    const path = pathOf(data);
     try {
-      if (existsSync(fileIn(path))) {
-        const found = JSON.parse(readFileSync(fileIn(path), 'utf8')) as Partial<Made>;
+      const found = readMade(path);
+      if (found !== undefined) {
+        if (found.regions?.join() !== made.regions?.join()) {
+          const held =
+            found.regions === undefined ? 'without regions' : `with the regions ${found.regions.join()}`;
+          throw new UsageError(
+            `${path} holds a cluster ${held}, but --regions is ${made.regions?.join()}: ` +
+              `omit --regions, choose another directory with --data, use --ephemeral, or delete ${path}`,
+          );
+        }
         if (found.nodes !== made.nodes || found.engine !== made.engine) {
           throw new UsageError(
-            `${path} holds a cluster of ${found.nodes} nodes with engine ${found.engine}, but --nodes is ${made.nodes} and --engine is ${made.engine}: ` +
+            `${path} holds a cluster of ${found.nodes} nodes${found.regions === undefined ? '' : ' per region'} with engine ${found.engine}, but --nodes is ${made.nodes} and --engine is ${made.engine}: ` +
               `use --nodes ${found.nodes} --engine ${found.engine} (the values at creation, even if the members changed later), choose another directory with --data, use --ephemeral, or delete ${path}`,
           );
         }
-        const updated = { ...found, ...made, secure: made.secure ?? found.secure };
+        const updated = {
+          ...found,
+          ...made,
+          secure: made.secure ?? found.secure,
+          delayMs: made.delayMs ?? found.delayMs,
+        };
         const folder = new DataFolder(path, updated);
-        if (updated.secure !== found.secure) folder.#write(updated);
+        if (updated.secure !== found.secure || updated.delayMs !== found.delayMs) folder.#write(updated);
         return folder;
       }
       makeDirectory(path);
@@ -83,6 +112,25 @@ export class DataFolder {
     return this.#made.secure === true;
   }
 
+  get regions(): readonly string[] {
+    return this.#made.regions ?? [];
+  }
+
+  get delayMs(): number {
+    return this.#made.delayMs ?? 0;
+  }
+
+  regionOf(id: string): string | undefined {
+    return this.#made.added?.[id] ?? foundingRegionOf(id, this.#made);
+  }
+
+  /** Records the region of a node that isn't a founding member. */
+  setRegion(id: string, region: string): void {
+    if (numberOf(id) <= foundersOf(this.#made) || this.regionOf(id) === region) return;
+    this.#made = { ...this.#made, added: { ...this.#made.added, [id]: region } };
+    this.#write(this.#made);
+  }
+
   /** The IDs of all nodes that have a directory here, including former members. */
   get nodeIds(): readonly string[] {
     return readdirSync(this.path).filter(isDevNode);
@@ -90,7 +138,7 @@ export class DataFolder {
 
   /** Creates a new node's directory and returns its ID. IDs are never reused, because the cluster rejects removed nodes. */
   createNode(taken: readonly string[]): string {
-    const id = `n${Math.max(this.#made.nodes, ...[...taken.filter(isDevNode), ...this.nodeIds].map(numberOf)) + 1}`;
+    const id = `n${Math.max(foundersOf(this.#made), ...[...taken.filter(isDevNode), ...this.nodeIds].map(numberOf)) + 1}`;
     if (!isDevNode(id)) throw new UsageError(`this cluster has used all ${NODES_MAX} available node IDs`);
     makeDirectory(join(this.path, id));
     return id;
@@ -99,6 +147,14 @@ export class DataFolder {
   #write(made: Made): void {
     writeFileSync(fileIn(this.path), `${JSON.stringify(made)}\n`);
   }
+}
+
+function pathOf(data: string | undefined): string {
+  return resolve(expandHome(data ?? folderDefault));
+}
+
+function readMade(folder: string): Partial<Made> | undefined {
+  return existsSync(fileIn(folder)) ? JSON.parse(readFileSync(fileIn(folder), 'utf8')) : undefined;
 }
 
 function fileIn(folder: string): string {

@@ -3,6 +3,7 @@
 import { escapeControls } from '../../core/control-characters.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { DevCluster } from './dev-cluster.ts';
+import type { DevRegions } from './dev-regions.ts';
 import type { MemberChanges } from './member-changes.ts';
 import type { NetworkCuts } from './network-cuts.ts';
 import type { Conflicts } from './playground/conflicts.ts';
@@ -16,6 +17,7 @@ export const STOP_MS = 10_000;
 export interface DevActionParts {
   readonly cluster: DevCluster;
   readonly cuts: NetworkCuts;
+  readonly regions: DevRegions;
   readonly memberChanges: MemberChanges;
   readonly load: LoadGenerator;
   readonly conflicts: Conflicts;
@@ -53,12 +55,23 @@ export class DevActions {
   }
 
   async #perform(action: Action): Promise<ActionResult> {
-    const { cuts, load, conflicts, memberChanges, timeline, say, giveUp } = this.#parts;
+    const { cuts, regions, load, conflicts, memberChanges, timeline, say, giveUp } = this.#parts;
     if (giveUp.aborted) throw new UsageError('the cluster is stopping');
     switch (action.kind) {
-      case 'add':
-        timeline.action('add', 'You added a node');
-        this.#change(memberChanges.add());
+      case 'add': {
+        const { region } = action;
+        if (region !== undefined && !regions.names.includes(region))
+          throw new UsageError(
+            `there is no region ${escapeControls(region)}: the regions are ${regions.names.join(', ') || 'unnamed'}`,
+          );
+        timeline.action('add', region === undefined ? 'You added a node' : `You added a node to ${region}`);
+        this.#change(memberChanges.add(region));
+        return {};
+      }
+      case 'delay':
+        regions.setDelay(action.ms);
+        timeline.action('delay', `You set the round trip between regions to ${action.ms} ms`);
+        say(`a round trip between regions takes ${action.ms}ms`);
         return {};
       case 'cut':
         await this.#cut([...new Set(action.nodes)]);
@@ -134,14 +147,20 @@ export class DevActions {
     }
   }
 
-  async #cut(nodes: readonly string[]): Promise<void> {
-    const { cluster, cuts, timeline, say } = this.#parts;
-    for (const node of nodes) this.#requireNode(node, '');
-    const rest = cluster.ids.filter((id) => !nodes.includes(id));
-    if (rest.length === 0) throw new UsageError('a cut needs at least one node on each side');
-    timeline.action('cut', `You cut ${nodes.join(', ')} off from ${rest.join(', ')}`);
-    await cuts.cut(nodes);
-    say(`${nodes.join(', ')} cannot reach ${rest.join(', ')}; to restore the network, type: heal`);
+  async #cut(names: readonly string[]): Promise<void> {
+    const { cluster, cuts, regions, timeline, say } = this.#parts;
+    for (const name of names) regions.requireName(name, cluster.ids);
+    const named = names.filter((name) => regions.names.includes(name));
+    if (named.length > 0 && (named.length < names.length || named.length > 2))
+      throw new UsageError('cut takes a list of nodes, one region to isolate, or two regions to separate');
+    const cut = named.length === 2 ? { one: named.slice(0, 1), other: named.slice(1) } : { one: names };
+    const rest = cuts.otherSide(cut);
+    const isEmpty = (name: string): boolean => !cluster.ids.some((id) => regions.covers(name, id));
+    if (rest.length === 0 || names.some(isEmpty))
+      throw new UsageError('a cut needs at least one node on each side');
+    timeline.action('cut', `You cut ${cut.one.join(', ')} off from ${rest.join(', ')}`);
+    await cuts.cut(cut);
+    say(`${cut.one.join(', ')} cannot reach ${rest.join(', ')}; to restore the network, type: heal`);
   }
 
   #requireNode(id: string, advice: string): void {

@@ -4,6 +4,7 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import type { Config } from '../../config/config.ts';
+import { membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { LogOutput } from '../../observe/log-output.ts';
 import { SERVER_EXIT } from '../exit-code.ts';
@@ -19,12 +20,21 @@ import { STOP_MS } from './dev-actions.ts';
 import { DevCertificates } from './dev-certificates.ts';
 import { DevCluster, type DevNode } from './dev-cluster.ts';
 import { readCommands } from './dev-prompt.ts';
+import { DevRegions } from './dev-regions.ts';
 import { type LineFormatter, lineFormatter } from './merged-log.ts';
 import { NetworkCuts } from './network-cuts.ts';
 import { type DevFlags, HOST, serverFlagsOf } from './node-flags.ts';
 import { type ConsoleServer, startConsoleServer } from './playground/console-server.ts';
 import { Playground } from './playground/playground.ts';
-import { busyPorts, isDevNode, type NodePorts, numberOf, planPorts, portsOf } from './port-plan.ts';
+import {
+  busyPorts,
+  foundersOf,
+  isDevNode,
+  type NodePorts,
+  numberOf,
+  planPorts,
+  portsOf,
+} from './port-plan.ts';
 import { PromptClient, type RunCommandLine } from './prompt-client.ts';
 import { readyText } from './ready-text.ts';
 import { planStart, readStoredNode, type StartPlan, type StoredNode } from './stored-members.ts';
@@ -32,9 +42,14 @@ import { planStart, readStoredNode, type StartPlan, type StoredNode } from './st
 /** Runs the cluster in `folder` until it is stopped, and returns the exit code. */
 export async function runSession(parts: Omit<SessionParts, 'plan' | 'certificates'>): Promise<number> {
   const { flags, folder, config } = parts;
-  const founders = planPorts(flags.nodes, flags.portBase).map(({ id }) => id);
+  const founders = planPorts(foundersOf(flags), flags.portBase).map(({ id }) => id);
   const directories = new Map<string, StoredNode | undefined>();
   for (const id of folder.nodeIds) directories.set(id, await readStoredNode(folder.path, id, config));
+  // Only the cluster map knows the region of a node that was first started by hand.
+  for (const stored of directories.values()) {
+    for (const { id, region } of stored?.map === undefined ? [] : membersOf(stored.map))
+      if (region !== undefined && isDevNode(id)) folder.setRegion(id, region);
+  }
   const certificates = folder.isSecure ? await DevCertificates.make(folder.path) : undefined;
   return await new DevSession({ ...parts, certificates, plan: planStart(founders, directories) }).run();
 }
@@ -81,6 +96,7 @@ class DevSession {
   private readonly colors: Colors;
   private readonly cluster: DevCluster;
   private readonly formatters = new Map<string, LineFormatter>();
+  private readonly regions: DevRegions;
   private readonly cuts: NetworkCuts;
   private readonly playground: Playground;
   private readonly ended: PromiseWithResolvers<number> = Promise.withResolvers();
@@ -110,19 +126,24 @@ class DevSession {
       },
       { nodes: [...plan.start, ...plan.lost].map((id) => this.nodeOf(id, [])), mainPath, host: HOST },
     );
-    this.cuts = new NetworkCuts(this.cluster, flags.portBase);
+    this.regions = new DevRegions(folder, flags.portBase);
+    this.cuts = new NetworkCuts(this.cluster, this.regions, flags.portBase);
     this.client = new PromptClient({
       terminal,
       runCommandLine,
       certificates,
-      endpoints: () =>
-        this.cuts.servingSides.flat().map((id) => `${HOST}:${portsOf(id, flags.portBase).client}`),
+      endpoints: (via) =>
+        this.cuts.servingSides
+          .flat()
+          .filter((id) => via === undefined || this.regions.covers(via, id))
+          .map((id) => `${HOST}:${portsOf(id, flags.portBase).client}`),
       write: (text) => this.notes.write(text),
       drained: () => this.notes.drained(),
     });
     this.playground = new Playground({
       cluster: this.cluster,
       cuts: this.cuts,
+      regions: this.regions,
       folder,
       client: this.client,
       portBase: flags.portBase,
@@ -156,6 +177,7 @@ class DevSession {
       commands?.close();
       this.console?.close();
       this.playground.close();
+      await this.regions.close();
       stopListening();
     }
   }
@@ -178,6 +200,7 @@ class DevSession {
         (id) => `${id} is a member, but has no data in this folder. Start it with "kindred server" as before`,
       ),
     ];
+    for (const id of [...start, ...external.filter(isDevNode)]) await this.regions.openProxiesTo(id);
     const started: string[] = [];
     for (const id of start) {
       const [busy] = await busyPorts([portsOf(id, this.flags.portBase)], HOST);
@@ -212,11 +235,12 @@ class DevSession {
   private async startNode(id: string): Promise<void> {
     if (this.cluster.state(id) !== 'stopped') throw new UsageError(`${id} is already running`);
     await this.certificates?.issue(id);
+    await this.cuts.introduce(id);
     // A founding node warns if its stored cluster map differs from its flags, unless it is started with --join seeds. The warning
     // is useful only if the user set the members, buckets or cluster settings. Otherwise, pass seeds to suppress it.
     const hasOwnLayout = this.flags.set.some((setting) => /^(buckets|cluster|members)\b/.test(setting));
     const joins =
-      numberOf(id) > this.flags.nodes ||
+      numberOf(id) > foundersOf(this.flags) ||
       (!hasOwnLayout && (await readStoredNode(this.folder.path, id, this.config))?.map !== undefined);
     if (this.stopping) return;
     const others = this.cluster.ids.filter((other) => other !== id);
@@ -227,7 +251,13 @@ class DevSession {
 
   private nodeOf(id: string, seeds: readonly string[]): DevNode {
     const ports = portsOf(id, this.flags.portBase);
-    const flags = serverFlagsOf(this.flags, ports, this.folder.path, seeds, this.certificates);
+    const flags = serverFlagsOf(
+      this.flags,
+      { ...ports, region: this.folder.regionOf(id) },
+      this.folder.path,
+      seeds,
+      this.certificates,
+    );
     return {
       ...ports,
       arguments: ['server', '--exit-with-parent', '--dev-links', ...serverArguments(flags)],
@@ -304,6 +334,7 @@ class DevSession {
     this.ready.resolve();
     const cluster = {
       ports: this.readyPorts,
+      regions: this.regions,
       folder: this.flags.engine === 'memory' ? undefined : this.folder.path,
       certificates: this.certificates,
       hasHttpApi: this.config.http.api,
@@ -318,6 +349,7 @@ class DevSession {
       stdin: this.terminal.stdin,
       cluster: this.cluster,
       cuts: this.cuts,
+      regions: this.regions,
       actions: this.playground.actions,
       client: this.client,
       ready: this.ready.promise,

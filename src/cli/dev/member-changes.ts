@@ -3,6 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   ChangeStep,
+  type ClusterMember,
   ClusterServiceDefinition,
   MemberState,
   PlanChangeRequest,
@@ -44,8 +45,9 @@ export class MemberChanges {
     this.#parts = parts;
   }
 
-  async add(): Promise<void> {
-    const id = await this.#startNode();
+  /** In a cluster with regions, the node joins the smallest region by default. */
+  async add(region: string | undefined): Promise<void> {
+    const id = await this.#startNode((members) => region ?? smallestRegion(members));
     if (id !== undefined) await this.#change({ add: [id] });
   }
 
@@ -55,7 +57,7 @@ export class MemberChanges {
   }
 
   async replace(id: string): Promise<void> {
-    const newId = await this.#startNode();
+    const newId = await this.#startNode((members) => members.find((member) => member.id === id)?.region);
     if (newId !== undefined) {
       await this.#change({ replace: [{ oldId: id, newId }], lost: this.#lost(id) });
     }
@@ -69,12 +71,16 @@ export class MemberChanges {
   /**
    * Starts a new node that is ready to join the cluster. Returns `undefined` if the node exits, in which case its log shows why.
    */
-  async #startNode(): Promise<string | undefined> {
+  async #startNode(
+    regionAmong: (members: readonly ClusterMember[]) => string | undefined,
+  ): Promise<string | undefined> {
     const { cluster, folder, client, say, timeline, giveUp } = this.#parts;
     // Fetch the current members, because a manually started node may already have the next ID. If the prompt's identity lacks
     // permission, this call fails before a node is started.
     const known = await client.withClient(askClusterStatus);
     const id = folder.createNode(known.members.map((member) => member.id));
+    const region = regionAmong(known.members);
+    if (region !== undefined) folder.setRegion(id, region);
     await this.#parts.startNode(id);
     while (!giveUp.aborted) {
       if (cluster.state(id) === 'stopped') {
@@ -135,4 +141,12 @@ export class MemberChanges {
       say(shares.map(({ id, percent }) => `${id} holds ${percent} % of the keys`).join(', '));
     });
   }
+}
+
+function smallestRegion(members: readonly ClusterMember[]): string | undefined {
+  const regions = Map.groupBy(
+    members.flatMap(({ region }) => region ?? []),
+    (region) => region,
+  );
+  return [...regions.values()].sort((one, other) => one.length - other.length)[0]?.[0];
 }

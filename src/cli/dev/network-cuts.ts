@@ -2,31 +2,69 @@
 
 import type { LinksMessage } from './cuttable-network.ts';
 import type { DevCluster } from './dev-cluster.ts';
+import type { DevRegions } from './dev-regions.ts';
 import { NODES_MAX, planPorts } from './port-plan.ts';
 
 /** How long to wait for a node to confirm a change. A node that takes longer still applies the change. */
 const confirmMs = 5_000;
 
+/** Each side lists nodes or regions. A region includes the nodes that are added to it later. */
+export interface Cut {
+  readonly one: readonly string[];
+  /** Default: all other nodes, including those that are added later. */
+  readonly other?: readonly string[] | undefined;
+}
+
 export class NetworkCuts {
+  /** When the latest cut was healed, on the clock of `performance.now`. */
+  healedMs: number | undefined;
   readonly #cluster: DevCluster;
   readonly #portBase: number;
-  /** Each set is cut off from all other nodes, including those that are added later. */
-  #cuts: ReadonlySet<string>[] = [];
+  readonly #regions: DevRegions;
+  #cuts: Cut[] = [];
   #sequence = 0;
 
-  constructor(cluster: DevCluster, portBase: number) {
+  constructor(cluster: DevCluster, regions: DevRegions, portBase: number) {
+    this.#regions = regions;
     this.#cluster = cluster;
     this.#portBase = portBase;
   }
 
   isCut(one: string, other: string): boolean {
-    return this.#cuts.some((cut) => cut.has(one) !== cut.has(other));
+    return this.#cuts.some((cut) => this.#separates(cut, one, other) || this.#separates(cut, other, one));
+  }
+
+  /** True if the network is cut, but only between whole regions. */
+  get isCutBetweenRegions(): boolean {
+    return (
+      this.#cuts.length > 0 &&
+      this.#cuts.every(({ one }) => one.every((name) => this.#regions.names.includes(name)))
+    );
+  }
+
+  /** Describes each cut, as in "us cannot reach eu". */
+  get descriptions(): string[] {
+    return this.#cuts.map((cut) => `${cut.one.join(', ')} cannot reach ${this.otherSide(cut).join(', ')}`);
+  }
+
+  /** Returns the regions on the other side of a cut of regions, and the nodes otherwise. */
+  otherSide({ one, other }: Cut): readonly string[] {
+    const regions = this.#regions;
+    const rest = this.#cluster.ids.filter((id) => !one.some((name) => regions.covers(name, id)));
+    const isRegional = one.every((name) => regions.names.includes(name));
+    return other ?? (isRegional ? [...new Set(rest.map((id) => regions.of(id) ?? id))] : rest);
   }
 
   /** Groups `ids` into the sets of nodes that can reach each other, largest first. */
   sides(ids: readonly string[] = this.#cluster.ids): string[][] {
-    const sides = Map.groupBy(ids, (id) => ids.find((first) => !this.isCut(id, first)));
-    return [...sides.values()].sort((one, other) => other.length - one.length);
+    const sides: string[][] = [];
+    // A third region can reach both sides of a cut between two regions. It joins the first side.
+    for (const id of ids) {
+      const side = sides.find((members) => members.every((member) => !this.isCut(id, member)));
+      if (side === undefined) sides.push([id]);
+      else side.push(id);
+    }
+    return sides.sort((one, other) => other.length - one.length);
   }
 
   /** The nodes that can serve a request, grouped like `sides`. */
@@ -34,14 +72,16 @@ export class NetworkCuts {
     return this.sides(this.#cluster.ids.filter((id) => this.#cluster.state(id) === 'ready'));
   }
 
-  async cut(ids: readonly string[]): Promise<void> {
+  async cut(cut: Cut): Promise<void> {
+    const { ids } = this.#cluster;
     const isNew = (id: string): boolean =>
-      this.#cluster.ids.some((other) => !ids.includes(other) && !this.isCut(id, other));
-    if (ids.some(isNew)) this.#cuts.push(new Set(ids));
+      ids.some((other) => this.#separates(cut, id, other) && !this.isCut(id, other));
+    if (ids.some(isNew)) this.#cuts.push(cut);
     await this.#tellAll();
   }
 
   async heal(): Promise<void> {
+    if (this.#cuts.length > 0) this.healedMs = performance.now();
     this.#cuts = [];
     await this.#tellAll();
   }
@@ -49,9 +89,26 @@ export class NetworkCuts {
   /** Sends a node the state of its links. A node that is starting waits for this message. */
   tell(id: string): LinksMessage {
     const peers = planPorts(NODES_MAX, this.#portBase).filter((peer) => this.isCut(id, peer.id));
-    const message: LinksMessage = { sequence: ++this.#sequence, cutPorts: peers.map(({ peer }) => peer) };
+    const message: LinksMessage = {
+      sequence: ++this.#sequence,
+      cutPorts: peers.map(({ peer }) => peer),
+      routes: this.#regions.routesFrom(id),
+    };
     this.#cluster.notify(id, message);
     return message;
+  }
+
+  /** Prepares the links of a node that is about to start, so that the running nodes know its region's routes and cuts. */
+  async introduce(id: string): Promise<void> {
+    if (this.#regions.of(id) === undefined) return;
+    await this.#regions.openProxiesTo(id);
+    for (const other of this.#cluster.ids) this.tell(other);
+  }
+
+  #separates({ one, other }: Cut, from: string, to: string): boolean {
+    const has = (side: readonly string[], id: string): boolean =>
+      side.some((name) => this.#regions.covers(name, id));
+    return has(one, from) && (other === undefined ? !has(one, to) : has(other, to));
   }
 
   async #tellAll(): Promise<void> {

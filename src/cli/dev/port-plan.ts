@@ -12,6 +12,22 @@ const STEP = 100;
 /** The maximum number of nodes. It keeps the client, peer and HTTP port ranges from overlapping. */
 export const NODES_MAX = 50;
 
+/** The size of a new cluster. `nodes` counts the nodes in each region, or all nodes if there are no regions. */
+interface Founding {
+  readonly nodes: number;
+  readonly regions?: readonly string[] | undefined;
+}
+
+/** Returns the number of nodes that the cluster is created with. */
+export function foundersOf({ nodes, regions }: Founding): number {
+  return nodes * (regions?.length ?? 1);
+}
+
+/** The founding nodes fill the regions in order. Returns undefined for other nodes. */
+export function foundingRegionOf(id: string, { nodes, regions }: Founding): string | undefined {
+  return regions?.[Math.floor((numberOf(id) - 1) / nodes)];
+}
+
 /** Assigns the client, peer and HTTP ports. `n1` gets base, base + 100 and base + 200. `n2` adds 1 to each, and so on. */
 export function planPorts(count: number, base: number): NodePorts[] {
   return Array.from({ length: count }, (_, index) => portsOf(`n${index + 1}`, base));

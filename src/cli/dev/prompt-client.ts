@@ -16,8 +16,8 @@ export interface PromptClientParts {
   readonly runCommandLine: RunCommandLine;
   /** Undefined if the cluster doesn't use TLS. */
   readonly certificates: DevCertificates | undefined;
-  /** The client addresses of the nodes that are ready. */
-  readonly endpoints: () => readonly string[];
+  /** The client addresses of the nodes that are ready. `via` limits them to a node or a region. */
+  readonly endpoints: (via?: string) => readonly string[];
   readonly write: (text: string) => void;
   /** Resolves when all output passed to `write` has been flushed. */
   readonly drained: () => Promise<void>;
@@ -34,8 +34,8 @@ export class PromptClient {
     this.#parts = parts;
   }
 
-  /** Runs a command, and resolves when all its output is written. */
-  async run(words: readonly string[]): Promise<void> {
+  /** Runs a command, and resolves when all its output is written. `via` is the node or the region to send it to. */
+  async run(words: readonly string[], via?: string): Promise<void> {
     const { terminal, runCommandLine, write, drained } = this.#parts;
     const options = words.includes('--') ? words.slice(0, words.indexOf('--')) : words;
     if (options.includes('--watch') || options.includes('-w'))
@@ -58,7 +58,7 @@ export class PromptClient {
       outIsTerminal: true,
       errIsTerminal: false,
       columns: terminal.outIsTerminal ? terminal.columns : Number.POSITIVE_INFINITY,
-      environment: this.#environment(),
+      environment: this.#environment(via),
     });
     await written;
   }
@@ -92,13 +92,19 @@ export class PromptClient {
     return `${text}  what to do: ${advice}`;
   }
 
-  #environment(): Terminal['environment'] {
-    const { terminal, certificates, endpoints } = this.#parts;
-    if (endpoints().length === 0)
-      throw new UsageError('no node is running. Start one first, for example: start n1');
+  #environment(via?: string): Terminal['environment'] {
+    const { terminal, certificates } = this.#parts;
+    const endpoints = this.#parts.endpoints(via);
+    if (endpoints.length === 0) {
+      throw new UsageError(
+        via === undefined
+          ? 'no node is running. Start one first, for example: start n1'
+          : `${via} is not ready for requests. To see the nodes, type: status`,
+      );
+    }
     return {
       NO_COLOR: '1',
-      KINDRED_ENDPOINT: endpoints().join(','),
+      KINDRED_ENDPOINT: endpoints.join(','),
       KINDRED_TOKEN: terminal.environment['KINDRED_TOKEN'],
       ...certificates?.clientEnvironment,
     };

@@ -3,7 +3,7 @@ import { UsageError } from '../output/terminal.ts';
 /** The `kindred` commands that can be typed at the prompt. None of them needs interactive input. */
 export const CLIENT_COMMANDS: readonly string[] = [
   ...['get', 'put', 'delete', 'touch', 'update', 'resolve', 'scan', 'count', 'inspect', 'locate'],
-  ...['buckets', 'bucket', 'cluster', 'top', 'repair', 'divergence', 'access', 'token', 'version'],
+  ...['buckets', 'bucket', 'cluster', 'region', 'top', 'repair', 'divergence', 'access', 'token', 'version'],
 ];
 
 const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', '"': '"', '\\': '\\' };

@@ -4,12 +4,14 @@ import { join } from 'node:path';
 import type { Colors } from '../output/colors.ts';
 import { plainTable } from '../output/table.ts';
 import type { DevCertificates } from './dev-certificates.ts';
-import { CLIENT_HELP, COMMAND_HELP, EXPERIMENT_HELP } from './dev-prompt.ts';
+import { CLIENT_HELP, COMMAND_HELP, EXPERIMENT_HELP, regionHelp } from './dev-prompt.ts';
+import type { DevRegions } from './dev-regions.ts';
 import { HOST } from './node-flags.ts';
 import type { NodePorts } from './port-plan.ts';
 
 export interface ReadyCluster {
   readonly ports: readonly NodePorts[];
+  readonly regions: DevRegions;
   /** Undefined if the nodes keep their data in memory. */
   readonly folder: string | undefined;
   readonly certificates: DevCertificates | undefined;
@@ -19,16 +21,18 @@ export interface ReadyCluster {
 }
 
 export function readyText(cluster: ReadyCluster, colors: Colors): string {
-  const { ports, folder, certificates, consoleUrl } = cluster;
+  const { ports, regions, folder, certificates, consoleUrl } = cluster;
+  const hasRegions = regions.names.length > 0;
   const first = `${HOST}:${ports[0]?.client}`;
   const elsewhere = certificates !== undefined || ports[0]?.client === 7400 ? '' : ` -e ${first}`;
   const firstHttp = `${HOST}:${ports[0]?.http}`;
   const curlTarget =
     certificates === undefined ? firstHttp : `${certificates.curlFlags} https://${firstHttp}`;
   const table = plainTable(
-    ['node', 'clients (gRPC)', 'peers', 'HTTP', 'data'],
+    ['node', ...(hasRegions ? ['region'] : []), 'clients (gRPC)', 'peers', 'HTTP', 'data'],
     ports.map(({ id, client, peer, http }) => [
       id,
+      ...(hasRegions ? [regions.of(id) ?? '-'] : []),
       `${HOST}:${client}`,
       `${HOST}:${peer}`,
       `${certificates === undefined ? 'http' : 'https'}://${HOST}:${http}/metrics`,
@@ -44,6 +48,7 @@ export function readyText(cluster: ReadyCluster, colors: Colors): string {
     ),
     table.trimEnd(),
     '',
+    ...regionLines(cluster),
     ...(consoleUrl === undefined ? [] : [colors.bold(`Open the console: ${colors.cyan(consoleUrl)}`), '']),
     ...(certificates === undefined
       ? []
@@ -57,8 +62,28 @@ export function readyText(cluster: ReadyCluster, colors: Colors): string {
     `  npx kindred status${elsewhere}`,
     ...(cluster.hasHttpApi ? [`  curl -X PUT -d hello ${curlTarget}/v1/buckets/default/keys/greeting`] : []),
     ...(cluster.takesCommands
-      ? ['', `Here: ${COMMAND_HELP}`, `      ${EXPERIMENT_HELP}`, `      ${CLIENT_HELP}`]
+      ? [
+          '',
+          `Here: ${COMMAND_HELP}`,
+          `      ${EXPERIMENT_HELP}`,
+          ...regionHelp(regions.names).map((line) => `      ${line}`),
+          `      ${CLIENT_HELP}`,
+        ]
       : []),
     '',
   ].join('\n');
+}
+
+function regionLines({ ports, regions }: ReadyCluster): string[] {
+  if (regions.names.length < 2) return [];
+  const width = Math.max(...regions.names.map(({ length }) => length));
+  const lines = [...Map.groupBy(ports, ({ id }) => regions.of(id) ?? '-')].map(
+    ([region, nodes]) =>
+      `  ${region.padEnd(width)}  ${nodes.map(({ client }) => `${HOST}:${client}`).join()}`,
+  );
+  return [
+    `A round trip between regions takes ${regions.delayMs}ms. Give each client the endpoints of one region:`,
+    ...lines,
+    '',
+  ];
 }

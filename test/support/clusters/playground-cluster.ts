@@ -10,39 +10,34 @@ import { program } from './program.ts';
 import { quickFlags } from './real-cluster.ts';
 
 export class PlaygroundCluster {
-  readonly prompt: Conversation;
+  prompt: Conversation;
   readonly portBase: number;
   /** The console's origin. */
   url = '';
   readonly #folder: string = mkdtempSync(join(tmpdir(), 'kindred-playground-'));
 
-  private constructor(portBase: number) {
+  private constructor(portBase: number, flags: readonly string[]) {
     this.portBase = portBase;
-    const args = [
-      'dev',
-      '--commands',
-      '--data',
-      this.#folder,
-      '--port-base',
-      String(portBase),
-      ...quickFlags,
-    ];
-    this.prompt = new Conversation(process.execPath, [program, ...args], { NO_COLOR: '1' });
+    this.prompt = this.#spawn(flags);
   }
 
   /** Starts three nodes, and leaves room for one more. `prepare` runs before the cluster starts. */
   static async start(prepare?: (portBase: number) => Promise<unknown>): Promise<PlaygroundCluster> {
     const portBase = await freePortBase(4);
     await prepare?.(portBase);
-    const cluster = new PlaygroundCluster(portBase);
-    const lines = await cluster.prompt
-      .until((line) => line.startsWith('Try these'), 0)
-      .catch(async (error: Error) => {
-        await cluster.stop();
-        throw error;
-      });
-    cluster.url = /Open the console: (\S+)/.exec(lines.join('\n'))?.[1] as string;
-    return cluster;
+    return await new PlaygroundCluster(portBase, []).#ready();
+  }
+
+  /** Starts a cluster with further flags of `kindred dev`, and leaves room for ten nodes. */
+  static async startWith(flags: readonly string[]): Promise<PlaygroundCluster> {
+    return await new PlaygroundCluster(await freePortBase(10), flags).#ready();
+  }
+
+  /** Stops the cluster, and starts it again with the same data and only these further flags. */
+  async restart(flags: readonly string[]): Promise<void> {
+    await this.prompt.end('SIGTERM');
+    this.prompt = this.#spawn(flags);
+    await this.#ready();
   }
 
   /** Types a command, and returns the output up to and including the first line that matches. */
@@ -74,5 +69,21 @@ export class PlaygroundCluster {
   async stop(): Promise<void> {
     await this.prompt.end('SIGTERM');
     rmSync(this.#folder, { recursive: true, force: true, maxRetries: 20 });
+  }
+
+  #spawn(flags: readonly string[]): Conversation {
+    const args = ['dev', '--commands', '--data', this.#folder, '--port-base', String(this.portBase)];
+    return new Conversation(process.execPath, [program, ...args, ...quickFlags, ...flags], { NO_COLOR: '1' });
+  }
+
+  async #ready(): Promise<this> {
+    const lines = await this.prompt
+      .until((line) => line.startsWith('Try these'), 0)
+      .catch(async (error: Error) => {
+        await this.stop();
+        throw error;
+      });
+    this.url = /Open the console: (\S+)/.exec(lines.join('\n'))?.[1] as string;
+    return this;
   }
 }

@@ -7,10 +7,12 @@ import { DiagnosticServiceDefinition, type MemberHealth } from '../../../gen/kin
 import { NodeState } from '../../../gen/kindred/v1/topology.ts';
 import { CallFailure } from '../../client/failure.ts';
 import type { DevCluster } from '../dev-cluster.ts';
+import type { DevRegions } from '../dev-regions.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import type { Conflicts } from './conflicts.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { PeerState, PlaygroundNode } from './playground-state.ts';
+import type { RegionLags } from './region-lags.ts';
 import type { Timeline } from './timeline.ts';
 
 const pollMsMin = 400;
@@ -18,6 +20,8 @@ const pollMsMin = 400;
 export interface MonitorParts {
   readonly cluster: DevCluster;
   readonly cuts: NetworkCuts;
+  readonly regions: DevRegions;
+  readonly lags: RegionLags;
   readonly clients: NodeClients;
   readonly conflicts: Conflicts;
   readonly timeline: Timeline;
@@ -49,15 +53,20 @@ export class ClusterMonitor {
   }
 
   get nodes(): PlaygroundNode[] {
-    const { cluster } = this.#parts;
+    const { cluster, cuts, regions } = this.#parts;
     return cluster.ids.map((id) => {
       const process = cluster.state(id);
-      if (process === 'stopped' || process === 'paused') return { id, process, peers: [] };
+      const node = {
+        id,
+        process,
+        region: regions.of(id),
+        cutFrom: cluster.ids.filter((other) => cuts.isCut(id, other)),
+      };
+      if (process === 'stopped' || process === 'paused') return { ...node, peers: [] };
       const { peers, sample } = this.#reportedBy(id);
       const known = [...peers].filter(([peer]) => cluster.ids.includes(peer));
       return {
-        id,
-        process,
+        ...node,
         peers: known.map(([peer, state]) => ({ id: peer, state, hints: hintsFor(peer, sample) })),
       };
     });
@@ -125,6 +134,8 @@ export class ClusterMonitor {
       if (reported.loggedMs < askedMs) this.#readPeers(reported, sample);
       this.#readCounters(reported.sample, sample);
       reported.sample = sample;
+      if (sample.regionStatus !== undefined)
+        this.#parts.lags.record(sample.nodeId, sample.regionStatus, askedMs);
     }
   }
 

@@ -34,8 +34,11 @@ export class Conflicts {
     if (first === undefined || second === undefined)
       throw new UsageError('a conflict needs two running nodes. Start or add a node first');
     const key = `playground/cart-${randomBytes(3).toString('hex')}`;
-    // One side of a cut has no quorum.
-    const consistency = other === undefined ? undefined : ConsistencyLevel.CONSISTENCY_LEVEL_ONE;
+    // One side of a cut has no quorum, but each region has a local one.
+    const duringCut = this.#cuts.isCutBetweenRegions
+      ? ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM
+      : ConsistencyLevel.CONSISTENCY_LEVEL_ONE;
+    const consistency = other === undefined ? undefined : duringCut;
     const put = (node: string, items: readonly string[], context?: Uint8Array): ReturnType<typeof putKey> =>
       putKey(this.#clients, { node, key, consistency }, { items }, context);
     const { context } = await put(first, ['apples']);

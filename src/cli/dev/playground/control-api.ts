@@ -9,14 +9,22 @@ import { UsageError } from '../../output/terminal.ts';
 import { NODES_MAX } from '../port-plan.ts';
 import type { AdminCheck } from './admin-check.ts';
 import type { Playground } from './playground.ts';
-import { type Action, LOAD_RATE_MAX, NODE_ACTIONS, type StateResponse } from './playground-state.ts';
+import {
+  type Action,
+  DELAY_MS_MAX,
+  LOAD_RATE_MAX,
+  NODE_ACTIONS,
+  type StateResponse,
+} from './playground-state.ts';
 import { sendUnknownOutcome } from './proxy-failure.ts';
 
 const bodyBytesMax = 4096;
 const nodeId = z.string().max(64);
 const actionSchema: z.ZodType<Action> = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.enum(NODE_ACTIONS), node: nodeId }),
-  z.strictObject({ kind: z.enum(['add', 'heal', 'conflict']) }),
+  z.strictObject({ kind: z.enum(['heal', 'conflict']) }),
+  z.strictObject({ kind: z.literal('add'), region: nodeId.optional() }),
+  z.strictObject({ kind: z.literal('delay'), ms: z.int().min(0).max(DELAY_MS_MAX) }),
   z.strictObject({ kind: z.literal('cut'), nodes: z.array(nodeId).min(1).max(NODES_MAX) }),
   z.strictObject({ kind: z.literal('load'), rate: z.int().min(0).max(LOAD_RATE_MAX) }),
 ]);

@@ -3,6 +3,8 @@
 export const NODE_ACTIONS = ['kill', 'stop', 'start', 'pause', 'resume', 'remove', 'replace'] as const;
 /** The highest load, in requests per second. */
 export const LOAD_RATE_MAX = 500;
+/** The longest round trip between regions. Kindred supports up to 300 ms, and you can watch what happens beyond that. */
+export const DELAY_MS_MAX = 2000;
 
 export interface NodeAction {
   readonly kind: (typeof NODE_ACTIONS)[number];
@@ -12,10 +14,12 @@ export interface NodeAction {
 /** The body of `POST /playground/actions`. */
 export type Action =
   | NodeAction
-  | { readonly kind: 'add' }
+  | { readonly kind: 'add'; readonly region?: string | undefined }
+  /** Sets the round-trip time between regions. */
+  | { readonly kind: 'delay'; readonly ms: number }
   | { readonly kind: 'heal' }
   | { readonly kind: 'conflict' }
-  /** Cuts `nodes` off from all other nodes. */
+  /** Cuts `nodes` off from all other nodes. The list can also name one region to isolate, or two regions to separate. */
   | { readonly kind: 'cut'; readonly nodes: readonly string[] }
   | { readonly kind: 'load'; readonly rate: number };
 
@@ -34,6 +38,7 @@ export type ReportKind =
   | 'read-repair'
   | 'anti-entropy'
   | 'siblings'
+  | 'caught-up'
   | 'membership'
   | 'rebalanced'
   | 'exit'
@@ -54,6 +59,9 @@ export interface TimelineEvent {
 export interface PlaygroundNode {
   readonly id: string;
   readonly process: 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
+  readonly region?: string | undefined;
+  /** The nodes that a cut hides from this one. */
+  readonly cutFrom: readonly string[];
   /** How this node sees its peers, and how many hints it holds for each. The list is empty unless the node is running. */
   readonly peers: readonly { readonly id: string; readonly state: PeerState; readonly hints: number }[];
 }
@@ -74,11 +82,28 @@ export interface LoadState extends LoadCounts {
   readonly lastError: string | undefined;
 }
 
+export interface PlaygroundRegion {
+  readonly name: string;
+  /** How far the region's running nodes are at most behind the other regions. Undefined if that is unknown. */
+  readonly lagMs?: number | undefined;
+}
+
+export interface RegionsState {
+  /** The regions that have nodes, sorted by name. */
+  readonly list: readonly PlaygroundRegion[];
+  /** The round-trip time between two regions. */
+  readonly delayMs: number;
+  /** A description of each cut, such as "us cannot reach eu". */
+  readonly cuts: readonly string[];
+}
+
 export interface PlaygroundState {
   readonly kind: 'state';
   readonly nodes: readonly PlaygroundNode[];
   /** The sets of nodes that can reach each other, largest first. There is one set unless the network is cut. */
   readonly sides: readonly (readonly string[])[];
+  /** Undefined unless the cluster has several regions. */
+  readonly regions?: RegionsState | undefined;
   readonly isChanging: boolean;
   readonly load: LoadState;
   /** The latest events, oldest first. */

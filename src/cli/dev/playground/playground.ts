@@ -10,10 +10,14 @@ import { Conflicts } from './conflicts.ts';
 import { LoadGenerator } from './load-generator.ts';
 import { NodeClients } from './node-clients.ts';
 import type { PlaygroundState } from './playground-state.ts';
+import { RegionLags } from './region-lags.ts';
 import { Timeline } from './timeline.ts';
 
 export interface PlaygroundParts
-  extends Pick<DevActionParts, 'cluster' | 'cuts' | 'startNode' | 'isStartable' | 'say' | 'giveUp'> {
+  extends Pick<
+    DevActionParts,
+    'cluster' | 'cuts' | 'regions' | 'startNode' | 'isStartable' | 'say' | 'giveUp'
+  > {
   readonly folder: DataFolder;
   readonly client: PromptClient;
   readonly portBase: number;
@@ -27,21 +31,33 @@ export class Playground {
   readonly #parts: PlaygroundParts;
   readonly #clients: NodeClients;
   readonly #load: LoadGenerator;
+  readonly #lags: RegionLags;
 
   constructor(parts: PlaygroundParts) {
-    const { cluster, cuts, client } = parts;
+    const { cluster, cuts, regions, client } = parts;
     const { timeline } = this;
     const clients = new NodeClients(client, parts.portBase);
     const load = new LoadGenerator(clients, cuts);
     const conflicts = new Conflicts(clients, cuts, timeline);
+    const lags = new RegionLags({ cuts, regions, timeline });
     const memberChanges = new MemberChanges({ ...parts, timeline });
     const errorText = (error: Error): string => client.errorText(error);
     const logsLiveness = ['info', 'debug', 'trace'].includes(parts.logLevel);
     this.actions = new DevActions({ ...parts, memberChanges, load, conflicts, timeline, errorText });
-    this.monitor = new ClusterMonitor({ cluster, cuts, clients, conflicts, timeline, logsLiveness });
+    this.monitor = new ClusterMonitor({
+      cluster,
+      cuts,
+      regions,
+      lags,
+      clients,
+      conflicts,
+      timeline,
+      logsLiveness,
+    });
     this.#parts = parts;
     this.#clients = clients;
     this.#load = load;
+    this.#lags = lags;
   }
 
   /** Returns the current state, and starts the poll that updates it. */
@@ -51,6 +67,7 @@ export class Playground {
       kind: 'state',
       nodes: this.monitor.nodes,
       sides: this.#parts.cuts.sides(),
+      regions: this.#lags.state,
       isChanging: this.actions.isChanging,
       load: this.#load.state,
       events: this.timeline.events,

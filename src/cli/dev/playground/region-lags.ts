@@ -1,0 +1,55 @@
+/** Sums up the lag that the nodes report by region, and reports when the regions have caught up after a cut. */
+
+import type { RegionStatus } from '../../../gen/kindred/v1/topology.ts';
+import { durationMsOf } from '../../output/duration-text.ts';
+import type { DevRegions } from '../dev-regions.ts';
+import type { NetworkCuts } from '../network-cuts.ts';
+import type { RegionsState } from './playground-state.ts';
+import type { Timeline } from './timeline.ts';
+
+export interface RegionLagParts {
+  readonly cuts: NetworkCuts;
+  readonly regions: DevRegions;
+  readonly timeline: Timeline;
+}
+
+export class RegionLags {
+  readonly #parts: RegionLagParts;
+  /** For each node, the time up to which it has the writes of the other regions. It is infinite if it shares no keys with them. */
+  readonly #provenMs = new Map<string, number>();
+  /** The time of the latest heal after which the regions have caught up. */
+  #reportedMs: number | undefined;
+
+  constructor(parts: RegionLagParts) {
+    this.#parts = parts;
+  }
+
+  get state(): RegionsState | undefined {
+    const { cuts, regions } = this.#parts;
+    const ids = cuts.sides().flat();
+    const names = regions.names.filter((name) => ids.some((id) => regions.of(id) === name));
+    if (names.length < 2) return undefined;
+    const list = names.sort().map((name) => {
+      const lagMs = performance.now() - this.#provenFor((id) => regions.of(id) === name);
+      return { name, lagMs: Number.isFinite(lagMs) ? Math.round(lagMs) : undefined };
+    });
+    return { list, delayMs: regions.delayMs, cuts: cuts.descriptions };
+  }
+
+  /** `askedMs` is when the poll was sent. The node took its sample later, so the bound that is derived here errs on the safe side. */
+  record(node: string, { region, lags }: RegionStatus, askedMs: number): void {
+    const remote = lags.filter(({ fromRegion }) => fromRegion !== region);
+    this.#provenMs.set(node, askedMs - Math.max(...remote.map(({ lag }) => durationMsOf(lag) ?? Infinity)));
+    const { cuts, regions, timeline } = this.#parts;
+    const { healedMs } = cuts;
+    if (regions.names.length < 2 || healedMs === undefined || healedMs === this.#reportedMs) return;
+    if (cuts.sides().length > 1 || this.#provenFor(() => true) < healedMs) return;
+    this.#reportedMs = healedMs;
+    timeline.add('caught-up', 'The regions have caught up with each other');
+  }
+
+  #provenFor(matches: (id: string) => boolean): number {
+    const ids = this.#parts.cuts.servingSides.flat().filter(matches);
+    return Math.min(...ids.map((id) => this.#provenMs.get(id) ?? -Infinity));
+  }
+}
