@@ -20,6 +20,11 @@ export function useTopology(): UseQueryResult<Topology> {
   });
 }
 
+/** Returns the sorted regions of the members. The list is empty if the cluster has no regions. */
+export function useRegions(): readonly string[] {
+  return [...new Set(useTopology().data?.nodes.flatMap(({ datacenter }) => datacenter || []))].sort();
+}
+
 /** Requires the `inspect` permission on the cluster. */
 export function useHealth(): UseQueryResult<GetClusterHealthResponse> {
   return useQuery({
@@ -34,7 +39,7 @@ export function usePlacement(bucket: string): UseQueryResult<GetPlacementRespons
   const epoch = useTopology().data?.epoch;
   return useQuery({
     queryKey: ['placement', bucket, String(epoch)],
-    queryFn: ({ signal }) => topology.getPlacement({ bucket }, { signal, timeoutMs }),
+    queryFn: ({ signal }) => topology.getPlacement({ bucket, allRegions: true }, { signal, timeoutMs }),
     placeholderData: (previous) => previous,
   });
 }

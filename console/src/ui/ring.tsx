@@ -3,7 +3,7 @@
 import { type ReactElement, type ReactNode, useMemo } from 'react';
 import { nodeColor } from './node.tsx';
 import './ring.css';
-import { type PlacementTable, positionOf, slicesOf } from './ring-slices.ts';
+import { type PlacementTable, positionOf, slicesOf, type Track, tracksOf } from './ring-slices.ts';
 
 interface RingProps {
   readonly placement: PlacementTable;
@@ -17,15 +17,6 @@ interface RingProps {
   readonly children?: ReactNode;
 }
 
-/** The outer and inner radius of each track. */
-const tracks = [
-  [94, 80],
-  [78, 72],
-  [70, 65],
-  [63, 60],
-  [58, 55],
-] as const;
-
 function point(position: number, radius: number): string {
   const angle = 2 * Math.PI * position;
   return `${(radius * Math.sin(angle)).toFixed(2)} ${(-radius * Math.cos(angle)).toFixed(2)}`;
@@ -36,7 +27,7 @@ function sector(from: number, to: number, outer: number, inner: number): string 
 }
 
 /** Returns one SVG path for each node. */
-function pathsOf(slices: readonly (readonly string[])[]): Map<string, string> {
+function pathsOf(slices: readonly (readonly string[])[], tracks: readonly Track[]): Map<string, string> {
   const gap = 0.0007;
   const paths = new Map<string, string>();
   for (const [slice, replicas] of slices.entries()) {
@@ -52,10 +43,10 @@ function pathsOf(slices: readonly (readonly string[])[]): Map<string, string> {
 
 export function Ring({ placement, label, dimmed = [], token, children }: RingProps): ReactElement {
   const slices = useMemo(() => slicesOf(placement, token), [placement, token]);
-  const paths = useMemo(() => [...pathsOf(slices)], [slices]);
+  const paths = useMemo(() => [...pathsOf(slices, tracksOf(placement))], [slices, placement]);
   const position = token === undefined ? undefined : positionOf(token);
   const slice = Math.floor((position ?? 0) * slices.length);
-  const innermost = tracks[Math.min(placement.replication, tracks.length) - 1]?.[1] ?? 0;
+  const innermost = tracksOf(placement).at(-1)?.[1] ?? 0;
   return (
     <div className="ring">
       <svg viewBox="-104 -104 208 208" role="img" aria-label={label}>

@@ -1,11 +1,12 @@
 import { type ReactElement, useState } from 'react';
 import { cluster } from '../../api/clients.ts';
+import { useBuckets, useRegions } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Notice } from '../../ui/states.tsx';
-import { changedSettings, defaults, settingsFor, valuesOf } from './bucket-settings.ts';
+import { changedSettings, newValues, settingsFor, valuesOf } from './bucket-settings.ts';
 import { change } from './change.ts';
 
 interface SettingsProps {
@@ -16,11 +17,13 @@ interface SettingsProps {
 
 export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement {
   const isNew = bucket === undefined;
-  const before = isNew ? defaults : valuesOf(bucket);
+  const regions = useRegions();
+  const template = useBuckets().data?.find(({ name }) => name === 'default');
+  const before = isNew ? newValues(template) : valuesOf(bucket);
   const [name, setName] = useState(bucket?.name ?? '');
   const [values, setValues] = useState(before);
   const mayAdminister = usePermissions().may('administer', name);
-  const settings = changedSettings(before, values);
+  const settings = changedSettings(before, values, regions);
   const isLinearizable = values.conflict_policy === 'linearizable';
   const fixed = isNew ? [] : ['conflict_policy', ...(isLinearizable ? ['replication'] : [])];
   return (
@@ -46,7 +49,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
         </Field>
       )}
       <div className="columns cluster-fields">
-        {settingsFor(values).map(({ name, label, hint, options, range }) => {
+        {settingsFor(values, regions).map(({ name, label, hint, options, range }) => {
           const control = {
             value: values[name],
             disabled: fixed.includes(name),
@@ -57,7 +60,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
             <Field key={name} label={label} hint={hint}>
               {options === undefined ? (
                 <input
-                  type="number"
+                  type={range === undefined ? 'text' : 'number'}
                   min={range?.[0]}
                   max={range?.[1]}
                   placeholder={name === 'ttl_ms' ? 'None' : 'Default'}
@@ -66,7 +69,9 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
               ) : (
                 <select {...control}>
                   {[...new Set([...options, before[name]])].map((option) => (
-                    <option key={option}>{option}</option>
+                    <option key={option} value={option}>
+                      {option || 'Default'}
+                    </option>
                   ))}
                 </select>
               )}
@@ -83,6 +88,21 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
           ones.
         </Notice>
       )}
+      {!isNew && 'copies' in settings && (
+        <Notice tone="warning">
+          New copies start a change that copies keys to new replicas or deletes them from old ones. A region
+          that you omit keeps no keys of this bucket.
+        </Notice>
+      )}
+      {'copies' in settings &&
+        values.copies.includes(',') &&
+        !isLinearizable &&
+        [values.read_level, values.write_level].includes('quorum') && (
+          <Notice tone="neutral">
+            A quorum counts the replicas in all regions, so requests may wait for another region. To keep them
+            local, choose local-quorum.
+          </Notice>
+        )}
     </ActionDialog>
   );
 }

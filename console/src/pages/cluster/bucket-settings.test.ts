@@ -28,3 +28,16 @@ test("omits the settings that the chosen policy doesn't support", () => {
   const edited = { ...defaults, handoff: 'sloppy', conflict_policy: 'linearizable' };
   expect(changedSettings(defaults, edited)).toEqual({ conflict_policy: 'linearizable' });
 });
+
+test('sends both levels when a bucket gains its second region', () => {
+  const before = { ...defaults, copies: 'eu=3' };
+  const after = { ...before, copies: 'eu=3, us=3', read_level: 'local-quorum' };
+  expect(changedSettings(before, after, ['eu', 'us'])).toEqual({
+    copies: 'eu=3, us=3',
+    read_level: 'local-quorum',
+    write_level: 'quorum',
+  });
+  expect(changedSettings(after, { ...after, copies: 'eu=3, us=1' }, ['eu', 'us'])).toEqual({
+    copies: 'eu=3, us=1',
+  });
+});

@@ -3,12 +3,13 @@
 import { durationMs } from '@bufbuild/protobuf/wkt';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types_pb.ts';
+import { copiesText } from '../../text/regions.ts';
 
 export interface Setting {
   readonly name: keyof Values;
   readonly label: string;
   readonly hint?: string;
-  /** The choices, with the default first. A setting without choices is a number. */
+  /** The choices, with the default first. A setting without choices is a number if it has a range, and text otherwise. */
   readonly options?: readonly string[];
   readonly range?: readonly [min: number, max: number];
   /** The conflict policies that the setting applies to. Default: all. */
@@ -20,6 +21,8 @@ export type Values = Readonly<
   Record<
     | 'conflict_policy'
     | 'replication'
+    | 'copies'
+    | 'leader_region'
     | 'read_level'
     | 'write_level'
     | 'durability'
@@ -34,6 +37,7 @@ export type Values = Readonly<
 >;
 
 const levels = ['quorum', 'one', 'two', 'three', 'all'];
+const regionalLevels = ['local-quorum', 'each-quorum', 'local-one'];
 const eventual = ['siblings', 'last-write-wins'];
 
 const settings: readonly Setting[] = [
@@ -48,6 +52,13 @@ const settings: readonly Setting[] = [
     label: 'Replication factor',
     hint: 'The number of replicas of each key.',
     range: [1, 15],
+  },
+  { name: 'copies', label: 'Copies', hint: 'For example: eu=3, us=3' },
+  {
+    name: 'leader_region',
+    label: 'Leader region',
+    hint: 'Requests are fastest in this region.',
+    policies: ['linearizable'],
   },
   {
     name: 'read_level',
@@ -94,8 +105,19 @@ const settings: readonly Setting[] = [
   { name: 'siblings_max', label: 'Maximum siblings', range: [2, 1000], policies: ['siblings'] },
 ];
 
-export function settingsFor({ conflict_policy: policy }: Values): readonly Setting[] {
-  return settings.filter(({ policies }) => policies?.includes(policy) ?? true);
+/** `regions` is empty if the cluster has no regions. */
+export function settingsFor(
+  { conflict_policy: policy }: Values,
+  regions: readonly string[] = [],
+): readonly Setting[] {
+  const hidden = regions.length === 0 ? ['copies', 'leader_region'] : ['replication'];
+  return settings
+    .filter(({ name, policies }) => !hidden.includes(name) && (policies?.includes(policy) ?? true))
+    .map((setting) => {
+      if (setting.name === 'leader_region') return { ...setting, options: regions };
+      const isLevel = regions.length > 0 && setting.name.endsWith('_level');
+      return isLevel ? { ...setting, options: [...(setting.options ?? []), ...regionalLevels] } : setting;
+    });
 }
 
 export const defaults: Values = Object.fromEntries(
@@ -111,6 +133,8 @@ export function valuesOf(bucket: Bucket): Values {
   return {
     conflict_policy: word(ConflictPolicy, bucket.conflictPolicy),
     replication: String(bucket.replication),
+    copies: copiesText(bucket.copies),
+    leader_region: bucket.leaderRegion,
     read_level: word(ConsistencyLevel, bucket.defaultRead),
     write_level: word(ConsistencyLevel, bucket.defaultWrite),
     durability: word(Durability, bucket.defaultDurability),
@@ -123,8 +147,28 @@ export function valuesOf(bucket: Bucket): Values {
   };
 }
 
+/** Returns the defaults for a new bucket. With regions, it inherits the copies and the regional quorum levels of the default bucket. */
+export function newValues(defaultBucket: Bucket | undefined): Values {
+  const {
+    copies,
+    read_level: read,
+    write_level: write,
+  } = defaultBucket === undefined ? defaults : valuesOf(defaultBucket);
+  const inherited = (level: string): string =>
+    copies !== '' && level.endsWith('-quorum') ? level : 'quorum';
+  return { ...defaults, copies, read_level: inherited(read), write_level: inherited(write) };
+}
+
 /** Returns only the visible settings that the user changed, so that concurrent changes to other settings survive. */
-export function changedSettings(before: Values, after: Values): Record<string, string> {
-  const changed = settingsFor(after).filter(({ name }) => after[name] !== before[name]);
+export function changedSettings(
+  before: Values,
+  after: Values,
+  regions: readonly string[] = [],
+): Record<string, string> {
+  // The server requires both levels when a bucket gains its second region, because a quorum then spans regions.
+  const needsLevels = !before.copies.includes(',') && after.copies.includes(',');
+  const changed = settingsFor(after, regions).filter(
+    ({ name }) => after[name] !== before[name] || (needsLevels && name.endsWith('_level')),
+  );
   return Object.fromEntries(changed.map(({ name }) => [name, after[name]]));
 }

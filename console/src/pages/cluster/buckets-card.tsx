@@ -96,7 +96,12 @@ function BucketRow({
         )}
       </th>
       <td>{values.conflict_policy}</td>
-      <td className="number">{values.replication}</td>
+      <td className="number" title={values.copies || undefined}>
+        {values.copies || values.replication}
+        {values.leader_region !== '' && (
+          <small className="muted cluster-leader">Leader region: {values.leader_region}</small>
+        )}
+      </td>
       <td>{values.read_level}</td>
       <td>
         {values.write_level}

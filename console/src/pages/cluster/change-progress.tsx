@@ -11,6 +11,7 @@ import {
   MemberState,
 } from '../../gen/kindred/v1/cluster_pb.ts';
 import { durationText } from '../../text/format.ts';
+import { copiesText } from '../../text/regions.ts';
 import { Button } from '../../ui/button.tsx';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Notice } from '../../ui/states.tsx';
@@ -65,9 +66,13 @@ export function ChangeProgress({
           </li>
         ))}
       </ol>
-      {buckets.map(({ name, copiesBefore, copiesAfter }) => (
+      {buckets.map(({ name, copiesBefore, copiesAfter, regionsBefore, regionsAfter }) => (
         <p key={name}>
-          The replication factor of {name} is changing from {copiesBefore} to {copiesAfter}.
+          {regionsBefore === undefined || regionsAfter === undefined
+            ? `The replication factor of ${name} is changing from ${copiesBefore} to ${copiesAfter}.`
+            : copiesText(regionsBefore.regions) === copiesText(regionsAfter.regions)
+              ? `The leader region of ${name} is changing.`
+              : `The copies of ${name} are changing from ${copiesText(regionsBefore.regions)} to ${copiesText(regionsAfter.regions)}.`}
         </p>
       ))}
       {status.waitsFor.length > 0 && <p className="muted">{status.waitsFor.map(sentence).join(' ')}</p>}

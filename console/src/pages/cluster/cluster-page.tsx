@@ -6,6 +6,7 @@ import { BucketsCard } from './buckets-card.tsx';
 import './cluster.css';
 import { HotKeysCard } from './hot-keys-card.tsx';
 import { MembersCard } from './members-card.tsx';
+import { RegionLossCard } from './region-losses.tsx';
 import { RepairsCard } from './repairs-card.tsx';
 
 export function ClusterPage(): ReactElement {
@@ -13,6 +14,7 @@ export function ClusterPage(): ReactElement {
     <Page title="Cluster" description="Change the members and buckets while the cluster serves requests.">
       <MembersCard />
       <BucketsCard />
+      <RegionLossCard />
       <div className="columns cluster-columns">
         <RepairsCard />
         <HotKeysCard />

@@ -16,6 +16,7 @@ import { Meter } from '../../ui/meter.tsx';
 import { NodeName, NodeStateBadge, nodeColor } from '../../ui/node.tsx';
 import { NodeLink } from '../../ui/node-link.tsx';
 import { Card, ScrollArea } from '../../ui/page.tsx';
+import { RegionRows } from '../../ui/region-rows.tsx';
 import { Loaded } from '../../ui/states.tsx';
 import { ChangeProgress } from './change-progress.tsx';
 import type { Draft } from './draft.ts';
@@ -82,8 +83,8 @@ function MemberTable({ status, down, onAdd }: TableProps): ReactElement {
             {showsProgress && <th>Progress</th>}
           </tr>
         </thead>
-        <tbody>
-          {status.members.map((member) => {
+        <RegionRows items={status.members} regionOf={({ region }) => region} columns={showsProgress ? 7 : 6}>
+          {(member) => {
             const { id, state, address, zone, weight, ownedFraction } = member;
             const isWaiting = state === MemberState.WAITING;
             return (
@@ -110,8 +111,8 @@ function MemberTable({ status, down, onAdd }: TableProps): ReactElement {
                 )}
               </tr>
             );
-          })}
-        </tbody>
+          }}
+        </RegionRows>
       </table>
     </ScrollArea>
   );

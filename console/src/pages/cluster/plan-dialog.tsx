@@ -9,6 +9,7 @@ import { Button } from '../../ui/button.tsx';
 import { Dialog } from '../../ui/dialog.tsx';
 import { NodeName } from '../../ui/node.tsx';
 import { ScrollArea } from '../../ui/page.tsx';
+import { RegionRows } from '../../ui/region-rows.tsx';
 import { Notice } from '../../ui/states.tsx';
 import {
   type Draft,
@@ -45,7 +46,7 @@ export function PlanDialog({ status, down, initial, onClose }: PlanProps): React
     );
   }
   const request = requestOf(draft, status.members, down);
-  const waiting = status.members.filter(({ state }) => state === MemberState.WAITING).map(({ id }) => id);
+  const waiting = status.members.filter(({ state }) => state === MemberState.WAITING);
   return (
     <Dialog title="Plan a membership change" wide onClose={onClose}>
       <form
@@ -69,20 +70,20 @@ export function PlanDialog({ status, down, initial, onClose }: PlanProps): React
                 <th>Zone</th>
               </tr>
             </thead>
-            <tbody>
-              {status.members.map((member) => (
+            <RegionRows items={status.members} regionOf={({ region }) => region} columns={4}>
+              {(member) => (
                 <EditorRow
                   key={member.id}
                   member={member}
                   draft={draft}
-                  waiting={waiting}
+                  waiting={waiting.filter(({ region }) => region === member.region).map(({ id }) => id)}
                   isDown={down.includes(member.id)}
                   onEdit={(edit) =>
                     setDraft(new Map(draft).set(member.id, { ...draft.get(member.id), ...edit }))
                   }
                 />
-              ))}
-            </tbody>
+              )}
+            </RegionRows>
           </table>
         </ScrollArea>
         {planning.isError && <Notice tone="danger">{failureOf(planning.error).message}</Notice>}
@@ -100,6 +101,7 @@ export function PlanDialog({ status, down, initial, onClose }: PlanProps): React
 interface RowProps {
   readonly member: ClusterMember;
   readonly draft: Draft;
+  /** The waiting nodes that can replace the member, because they are in its region. */
   readonly waiting: readonly string[];
   readonly isDown: boolean;
   onEdit(edit: NodeEdit): void;

@@ -15,6 +15,7 @@ import { ScrollArea } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { change } from './change.ts';
 import type { PlanRequest } from './draft.ts';
+import { RegionLosses } from './region-losses.tsx';
 
 interface PreviewProps {
   readonly plan: ChangePlan;
@@ -50,6 +51,7 @@ export function PreviewDialog({ plan, request, onBack, onClose }: PreviewProps):
         slower while the data moves.
       </p>
       <Moves plan={plan} />
+      {plan.regionLosses.length > 1 && <RegionLosses losses={plan.regionLosses} />}
       {plan.notes.map((note) => (
         <Notice key={note} tone="warning">
           {sentence(note.replace(/add --lost (\S+)/, 'edit the plan and mark $1 as permanently lost'))}

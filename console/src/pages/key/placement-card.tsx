@@ -60,9 +60,10 @@ function Position({ location: { token, replicas }, table }: PositionProps): Reac
         <dt>Hash</dt>
         <dd className="mono">{token}</dd>
         <dt>Replicas in preference order</dt>
-        {homes.map(({ nodeId, state }) => (
+        {homes.map(({ nodeId, state, region }) => (
           <dd key={nodeId} className="row">
             <NodeName id={nodeId} />
+            {region !== undefined && <span className="muted">{region}</span>}
             {state !== NodeState.UP && <NodeStateBadge state={state} />}
           </dd>
         ))}

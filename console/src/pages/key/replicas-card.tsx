@@ -6,6 +6,7 @@ import type { ReactElement } from 'react';
 import { keyValue } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
 import { keyMessage } from '../../api/keys.ts';
+import { useTopology } from '../../api/queries.ts';
 import type { ReplicaView } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { ConsistencyLevel, type ReadReport, type Version } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
@@ -99,6 +100,7 @@ interface ReplicaProps extends Pick<ReplicasProps, 'inspection' | 'isLinearizabl
 
 function Replica({ view, inspection, isLinearizable }: ReplicaProps): ReactElement {
   const { response, names, hasData } = inspection;
+  const region = useTopology().data?.nodes.find(({ id }) => id === view.nodeId)?.datacenter;
   const status = statusOf(view, response);
   const { tone, label, note } = statuses[status];
   const held = new Set(view.versions.map(idOf));
@@ -113,6 +115,7 @@ function Replica({ view, inspection, isLinearizable }: ReplicaProps): ReactEleme
     <section className="key-replica" data-tone={tone} aria-label={`Replica ${view.nodeId}`}>
       <header>
         <NodeName id={view.nodeId} />
+        {region && <span className="muted key-region">{region}</span>}
         <Badge tone={tone}>{label}</Badge>
       </header>
       {note !== undefined && <p className="muted key-small">{note}</p>}

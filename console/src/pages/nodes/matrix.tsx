@@ -11,7 +11,12 @@ import { phiText } from './peer-views.ts';
 /** A larger matrix shows phi only in tooltips, so that it fits on the screen. */
 const detailedMax = 12;
 
-export function Matrix({ members }: { readonly members: readonly MemberHealth[] }): ReactElement {
+interface MatrixProps {
+  readonly regions: readonly (readonly [name: string, members: readonly MemberHealth[]])[];
+}
+
+export function Matrix({ regions }: MatrixProps): ReactElement {
+  const members = regions.flatMap(([, inRegion]) => inRegion);
   if (members.length < 2) {
     return (
       <Card title="Who sees whom">
@@ -27,6 +32,18 @@ export function Matrix({ members }: { readonly members: readonly MemberHealth[] 
       <ScrollArea label="Matrix of failure detector states">
         <table className={`nodes-matrix ${isDense ? 'dense' : ''}`}>
           <thead>
+            {regions.length > 1 && (
+              <tr className="nodes-regions">
+                <th>
+                  <span className="visually-hidden">Region</span>
+                </th>
+                {regions.map(([name, { length }]) => (
+                  <th key={name} colSpan={length}>
+                    {name}
+                  </th>
+                ))}
+              </tr>
+            )}
             <tr>
               <th>
                 <span className="visually-hidden">Observer</span>

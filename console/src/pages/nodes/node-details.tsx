@@ -4,6 +4,7 @@ import { sentence } from '../../api/failure.ts';
 import type { MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { type Node, NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, durationText } from '../../text/format.ts';
+import { lagsOf, lagText } from '../../text/regions.ts';
 import { NodeStateBadge } from '../../ui/node.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
@@ -60,6 +61,11 @@ function factsOf(node: Node, health: MemberHealth | undefined): [string, string 
   return [
     ['Client address', node.address],
     ['Peer address', node.peerAddress],
+    ['Region', node.datacenter || undefined],
+    ...lagsOf([health?.regionStatus]).map(([from, ms]): [string, string] => [
+      `Lag behind ${from}`,
+      lagText(ms),
+    ]),
     ['Weight', String(node.weight)],
     ['Uptime', uptime && durationText(uptime)],
     ['Last heartbeat', node.lastHeartbeatAgo && `${durationText(node.lastHeartbeatAgo)} ago`],

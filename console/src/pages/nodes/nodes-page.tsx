@@ -6,11 +6,13 @@ import { useHealth, useTopology } from '../../api/queries.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { type Node, NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, durationText, percentText, plural, sizeText } from '../../text/format.ts';
+import { byRegion, lagsOf, lagText } from '../../text/regions.ts';
 import { Badge } from '../../ui/badge.tsx';
 import { Meter } from '../../ui/meter.tsx';
 import { NodeStateBadge, nodeColor } from '../../ui/node.tsx';
 import { NodeLink } from '../../ui/node-link.tsx';
 import { Card, Page, ScrollArea } from '../../ui/page.tsx';
+import { RegionRows } from '../../ui/region-rows.tsx';
 import { Loaded, Notice } from '../../ui/states.tsx';
 import { Matrix } from './matrix.tsx';
 import { NodeDetails } from './node-details.tsx';
@@ -44,6 +46,8 @@ function Nodes({ nodes, health }: NodesProps): ReactElement {
   const [parameters] = useSearchParams();
   const selectedId = parameters.get('node') ?? health.nodeId;
   const selected = nodes.find(({ id }) => id === selectedId);
+  const regionOf = ({ nodeId }: MemberHealth): string | undefined =>
+    nodes.find(({ id }) => id === nodeId)?.datacenter;
   return (
     <>
       <Card
@@ -60,7 +64,7 @@ function Nodes({ nodes, health }: NodesProps): ReactElement {
         ) : (
           <NodeDetails node={selected} health={health.members.find(({ nodeId }) => nodeId === selectedId)} />
         )}
-        <Matrix members={health.members} />
+        <Matrix regions={byRegion(health.members, regionOf)} />
       </div>
     </>
   );
@@ -72,6 +76,10 @@ function NodeTable({
   selectedId,
 }: NodesProps & { readonly selectedId: string }): ReactElement {
   const totals = totalsOf(health.members);
+  const lagNote = (members: readonly Node[]): string =>
+    lagsOf(members.map(({ id }) => health.members.find(({ nodeId }) => nodeId === id)?.regionStatus))
+      .map(([from, ms]) => `Lag behind ${from}: ${lagText(ms)}`)
+      .join(' · ');
   return (
     <ScrollArea label="Table of members">
       <table className="nodes-table">
@@ -92,8 +100,8 @@ function NodeTable({
             </th>
           </tr>
         </thead>
-        <tbody>
-          {nodes.map(({ id, state, zone, version, ownedFraction }) => {
+        <RegionRows items={nodes} regionOf={({ datacenter }) => datacenter} columns={9} noteOf={lagNote}>
+          {({ id, state, zone, version, ownedFraction }) => {
             const report = health.members.find(({ nodeId, error }) => nodeId === id && error === undefined);
             const { hintsWaiting, lastSyncMs } = totals.get(id) ?? {};
             const ownAlarms = report?.alarms.filter(({ peerId }) => peerId === '').length ?? 0;
@@ -122,8 +130,8 @@ function NodeTable({
                 </td>
               </tr>
             );
-          })}
-        </tbody>
+          }}
+        </RegionRows>
       </table>
     </ScrollArea>
   );

@@ -10,6 +10,7 @@ import { Loaded } from '../../ui/states.tsx';
 import { alarmsOf, type ClusterAlarm } from './alarms.ts';
 import { Chart, type ChartSpec } from './chart.tsx';
 import './overview.css';
+import { RegionsCard } from './regions-card.tsx';
 import { RingCard } from './ring-card.tsx';
 import type { Point } from './traffic.ts';
 import { useTraffic } from './use-traffic.ts';
@@ -86,6 +87,7 @@ function Overview({ topology, health, isStale }: OverviewProps): ReactElement {
       />
       {alarms.length > 0 && <Alarms alarms={alarms} />}
       <Numbers topology={topology} members={health.members} points={points} />
+      <RegionsCard nodes={topology.nodes} members={health.members} />
       <div className="overview-main">
         <RingCard topology={topology} />
         <Card title="Client requests">

@@ -1,12 +1,14 @@
 import { type ReactElement, useMemo } from 'react';
 import { usePlacement } from '../../api/queries.ts';
 import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
-import { countText, percentText } from '../../text/format.ts';
+import { countText, listText, percentText } from '../../text/format.ts';
+import { byRegion } from '../../text/regions.ts';
 import { NodeStateBadge } from '../../ui/node.tsx';
 import { NodeLink } from '../../ui/node-link.tsx';
 import { Card } from '../../ui/page.tsx';
+import { RegionName } from '../../ui/region-rows.tsx';
 import { Ring } from '../../ui/ring.tsx';
-import { type PlacementTable, slicesMax } from '../../ui/ring-slices.ts';
+import { type PlacementTable, regionsByRank, slicesMax } from '../../ui/ring-slices.ts';
 import { Loaded } from '../../ui/states.tsx';
 
 export function RingCard({ topology: { nodes } }: { readonly topology: Topology }): ReactElement {
@@ -26,21 +28,28 @@ export function RingCard({ topology: { nodes } }: { readonly topology: Topology 
               <strong className="overview-partitions">{countText(2 ** table.partitionBits)}</strong>
               <span className="muted">partitions</span>
             </Ring>
-            <ul className="overview-legend">
-              {nodes.map(({ id, state }) => (
-                <li key={id}>
-                  <NodeLink id={id} />
-                  {state === NodeState.UP ? (
-                    <span className="muted">{percentText(shares?.get(id) ?? 0)}</span>
-                  ) : (
-                    <NodeStateBadge state={state} />
-                  )}
-                </li>
-              ))}
-            </ul>
+            {byRegion(nodes, ({ datacenter }) => datacenter).map(([region, members]) => (
+              <ul key={region} className="overview-legend">
+                {region !== '' && (
+                  <li>
+                    <RegionName name={region} />
+                  </li>
+                )}
+                {members.map(({ id, state }) => (
+                  <li key={id}>
+                    <NodeLink id={id} />
+                    {state === NodeState.UP ? (
+                      <span className="muted">{percentText(shares?.get(id) ?? 0)}</span>
+                    ) : (
+                      <NodeStateBadge state={state} />
+                    )}
+                  </li>
+                ))}
+              </ul>
+            ))}
             <p className="muted overview-caption">
-              Each slice shows {2 ** table.partitionBits > slicesMax ? 'a sample' : 'one'} partition, with its
-              first replica on the outside. The percentages are each node's share of the first replicas.
+              Each slice shows {2 ** table.partitionBits > slicesMax ? 'a sample' : 'one'} partition, with{' '}
+              {layoutText(table)}.
             </p>
           </>
         )}
@@ -49,10 +58,20 @@ export function RingCard({ topology: { nodes } }: { readonly topology: Topology 
   );
 }
 
-function firstReplicaShares({ nodes, homes, replication }: PlacementTable): Map<string, number> {
+function layoutText(table: PlacementTable): string {
+  const regions = [...new Set(regionsByRank(table).flatMap((region) => region ?? []))];
+  return regions.length < 2
+    ? "its first replica on the outside. The percentages are each node's share of the first replicas"
+    : `a band each for ${listText(regions)}, from the outside in. The percentages are each node's share of the first replicas in its region`;
+}
+
+function firstReplicaShares(table: PlacementTable): Map<string, number> {
+  const { nodes, homes, replication } = table;
+  const isFirst = regionsByRank(table).map((region, rank, all) => all.indexOf(region) === rank);
   const shares = new Map<string, number>();
-  for (let first = 0; first < homes.length; first += replication) {
-    const id = nodes[homes[first] ?? -1]?.id ?? '';
+  for (const [place, index] of homes.entries()) {
+    if (!isFirst[place % replication]) continue;
+    const id = nodes[index]?.id ?? '';
     shares.set(id, (shares.get(id) ?? 0) + replication / homes.length);
   }
   return shares;

@@ -4,10 +4,11 @@ import type { ReactElement } from 'react';
 import { topology as topologyClient } from '../../api/clients.ts';
 import { useClusterStatus } from '../../api/cluster-status.ts';
 import { timeoutMs, useBuckets } from '../../api/queries.ts';
+import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
 import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
 import type { Topology } from '../../gen/kindred/v1/topology_pb.ts';
-import type { PlacementTable } from '../../ui/ring-slices.ts';
-import { verdictOf } from './verdict.ts';
+import { copiesText } from '../../text/regions.ts';
+import { type Observations, verdictOf } from './verdict.ts';
 
 const icons = {
   success: CircleCheck,
@@ -33,11 +34,11 @@ export function VerdictBanner({
   unreported,
   isStale,
 }: VerdictProps): ReactElement {
-  const placements = usePlacements(topology.epoch);
+  const placed = usePlacements(topology.epoch);
   const step = useClusterStatus().data?.change?.step ?? ChangeStep.UNSPECIFIED;
   const { tone, sentence } = isStale
     ? { tone: 'neutral' as const, sentence: 'The current state of the cluster is unknown.' }
-    : verdictOf({ nodes: topology.nodes, placements, alarms, unreported, step });
+    : verdictOf({ nodes: topology.nodes, ...placed, alarms, unreported, step });
   const Icon = icons[tone];
   return (
     <div className="overview-verdict" data-tone={tone}>
@@ -54,15 +55,26 @@ export function VerdictBanner({
   );
 }
 
-/** Returns one placement table for each replication factor in use, or undefined until all of them have loaded. */
-function usePlacements(epoch: bigint): readonly PlacementTable[] | undefined {
+/** Returns one placement table for each replication factor or set of copies in use, or none until all of them have loaded. */
+function usePlacements(epoch: bigint): Pick<Observations, 'placements' | 'buckets'> {
   const buckets = useBuckets().data;
-  const names = new Map(buckets?.map(({ replication, name }) => [replication, name]));
+  const shapeOf = ({ replication, copies }: Bucket): string => `${replication} ${copiesText(copies)}`;
+  const names = new Map(buckets?.map((bucket) => [shapeOf(bucket), bucket.name]));
   const tables = useQueries({
     queries: [...names.values()].map((bucket) => ({
       queryKey: ['placement', bucket, String(epoch)],
-      queryFn: () => topologyClient.getPlacement({ bucket }, { timeoutMs }),
+      queryFn: () => topologyClient.getPlacement({ bucket, allRegions: true }, { timeoutMs }),
     })),
   }).flatMap(({ data }) => data ?? []);
-  return buckets !== undefined && tables.length === names.size ? tables : undefined;
+  if (buckets === undefined || tables.length < names.size) return { placements: undefined };
+  const shapes = [...names.keys()];
+  return {
+    placements: tables,
+    buckets: buckets.flatMap((bucket) => {
+      const table = tables[shapes.indexOf(shapeOf(bucket))];
+      return table === undefined
+        ? []
+        : { name: bucket.name, levels: [bucket.defaultRead, bucket.defaultWrite], table };
+    }),
+  };
 }

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
 import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
+import { ConsistencyLevel } from '../../gen/kindred/v1/types_pb.ts';
 import { type Observations, verdictOf } from './verdict.ts';
 
 const ids = ['n1', 'n2', 'n3', 'n4'].map((id) => ({ id }));
@@ -35,6 +36,74 @@ test.each<[string, Partial<Observations>, string, string]>([
     unreported: [],
     step: ChangeStep.UNSPECIFIED,
     ...more,
+  };
+  expect(verdictOf(observations)).toEqual({ tone, sentence });
+});
+
+const regional = ['eu', 'eu', 'eu', 'us', 'us', 'us'].map((region, at) => ({ id: `n${at + 1}`, region }));
+const everywhere = { partitionBits: 0, replication: 6, nodes: regional, homes: [0, 1, 2, 3, 4, 5] };
+const carts = { name: 'carts', levels: [ConsistencyLevel.LOCAL_QUORUM], table: everywhere };
+const others = {
+  locks: { name: 'locks', levels: [ConsistencyLevel.LINEARIZABLE], table: everywhere },
+  orders: {
+    name: 'orders',
+    levels: [ConsistencyLevel.LOCAL_ONE, ConsistencyLevel.EACH_QUORUM],
+    table: everywhere,
+  },
+  taxes: { ...carts, name: 'taxes', table: { ...everywhere, replication: 3, homes: [3, 4, 5] } },
+};
+
+test.each<[string, (keyof typeof others)[], string, string]>([
+  [
+    'uuufff',
+    [],
+    'warning',
+    'Region us is unreachable, but eu can still serve every bucket at its default levels.',
+  ],
+  [
+    'uufuuf',
+    ['locks', 'orders'],
+    'warning',
+    'n3 and n6 are down, but eu and us can still serve every bucket at its default levels.',
+  ],
+  [
+    'uuufff',
+    ['locks', 'taxes'],
+    'danger',
+    'Region us is unreachable, so requests through eu find too few replicas for keys in buckets locks and taxes.',
+  ],
+  [
+    'uuusss',
+    ['locks'],
+    'danger',
+    'n4, n5 and n6 may be down, so requests through eu may find too few replicas for keys in bucket locks.',
+  ],
+  [
+    'uuuuff',
+    ['locks'],
+    'danger',
+    'n5 and n6 are down, so requests through us find too few replicas for keys in bucket carts.',
+  ],
+  [
+    'uuuuff',
+    ['orders'],
+    'danger',
+    'n5 and n6 are down, so requests through eu find too few replicas for keys in bucket orders, and requests through us find too few replicas for keys in buckets carts and orders.',
+  ],
+])('states %s in two regions, with carts and %j', (letters, names, tone, sentence) => {
+  const nodes = regional.map(({ id, region }, at) => ({
+    id,
+    datacenter: region,
+    state: states[letters.charAt(at)] as NodeState,
+  }));
+  const buckets = [carts, ...names.map((name) => others[name])];
+  const observations = {
+    nodes,
+    placements: [everywhere],
+    buckets,
+    alarms: 0,
+    unreported: [],
+    step: ChangeStep.UNSPECIFIED,
   };
   expect(verdictOf(observations)).toEqual({ tone, sentence });
 });

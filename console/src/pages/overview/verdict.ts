@@ -3,12 +3,16 @@
 import { ChangeStep } from '../../gen/kindred/v1/cluster_pb.ts';
 import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
 import { listText, percentText, plural } from '../../text/format.ts';
+import { byRegion } from '../../text/regions.ts';
 import type { PlacementTable } from '../../ui/ring-slices.ts';
+import { type PlacedBucket, shortBuckets } from './regional-outage.ts';
 
 export interface Observations {
-  readonly nodes: readonly { readonly id: string; readonly state: NodeState }[];
+  readonly nodes: readonly { readonly id: string; readonly state: NodeState; readonly datacenter?: string }[];
   /** One table for each replication factor in use. Undefined while any of them is unknown. */
   readonly placements: readonly PlacementTable[] | undefined;
+  /** Needed only if the cluster has several regions. Undefined while any table is unknown. */
+  readonly buckets?: readonly PlacedBucket[] | undefined;
   readonly alarms: number;
   /** The nodes without a health report, whose alarms are unknown. */
   readonly unreported: readonly string[];
@@ -42,16 +46,43 @@ export function verdictOf(observations: Observations): Verdict {
   return { tone: 'success', sentence: `${up}, and the cluster is healthy.` };
 }
 
-function outageVerdict({ nodes, placements, step }: Observations): Verdict {
+function outageVerdict({ nodes, placements, buckets, step }: Observations): Verdict {
+  const regions = byRegion(nodes, ({ datacenter }) => datacenter);
+  // The observer can't tell whether a region is down or only cut off, in which case it still serves its own clients.
+  const silent = regions
+    .filter(([, members]) => members.every(({ state }) => state === NodeState.FAILED))
+    .map(([name]) => name);
+  const scattered = nodes
+    .filter(({ state, datacenter = '' }) => state === NodeState.FAILED && !silent.includes(datacenter))
+    .map(({ id }) => id);
   const failed = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
   const suspect = nodes
     .filter(({ state }) => state !== NodeState.FAILED && state !== NodeState.UP)
     .map(({ id }) => id);
   const outage = [
-    ...(failed.length > 0 ? [`${subject(failed)} ${failed.length === 1 ? 'is' : 'are'} down`] : []),
+    ...(silent.length > 0
+      ? [
+          silent.length === 1
+            ? `Region ${silent[0]} is unreachable`
+            : `Regions ${listText(silent)} are unreachable`,
+        ]
+      : []),
+    ...(scattered.length > 0 ? [`${subject(scattered)} ${scattered.length === 1 ? 'is' : 'are'} down`] : []),
     ...(suspect.length > 0 ? [`${subject(suspect)} may be down`] : []),
   ].join(' and ');
   if (placements === undefined) return { tone: 'warning', sentence: outage };
+  if (regions.length > 1 && buckets !== undefined) {
+    const serving = regions
+      .filter(([, members]) => members.some(({ state }) => state === NodeState.UP))
+      .map(([name]) => name);
+    const short =
+      shortageText(buckets, serving, failed, 'find') ??
+      shortageText(buckets, serving, [...failed, ...suspect], 'may find');
+    if (short !== undefined) return { tone: 'danger', sentence: `${outage}, so ${short}` };
+    if (step === ChangeStep.BOTH) return { tone: 'warning', sentence: outage };
+    const enough = `${listText(serving)} can still serve every bucket at its default levels`;
+    return { tone: 'warning', sentence: `${outage}, but ${enough}` };
+  }
   const lost = lostQuorumText(placements, failed);
   if (lost !== undefined) return { tone: 'danger', sentence: `${outage}, so ${lost} have no quorum` };
   const atRisk = lostQuorumText(placements, [...failed, ...suspect]);
@@ -59,6 +90,26 @@ function outageVerdict({ nodes, placements, step }: Observations): Verdict {
   // The joint phase also requires a quorum of the new replicas, which the tables don't list.
   if (step === ChangeStep.BOTH) return { tone: 'warning', sentence: outage };
   return { tone: 'warning', sentence: `${outage}, but every key still has a quorum` };
+}
+
+/** Describes the requests that can't meet their bucket's default level, with one clause for the regions that fare alike. */
+function shortageText(
+  buckets: readonly PlacedBucket[],
+  regions: readonly string[],
+  down: readonly string[],
+  verb: string,
+): string | undefined {
+  const clauses = byRegion(regions, (region) => {
+    const names = shortBuckets(buckets, region, down);
+    return names.length > 3
+      ? `${names.length} buckets`
+      : names.length === 0
+        ? ''
+        : `${names.length === 1 ? 'bucket' : 'buckets'} ${listText(names)}`;
+  }).flatMap(([names, alike]) =>
+    names === '' ? [] : `requests through ${listText(alike)} ${verb} too few replicas for keys in ${names}`,
+  );
+  return clauses.length === 0 ? undefined : clauses.join(', and ');
 }
 
 function subject(ids: readonly string[]): string {

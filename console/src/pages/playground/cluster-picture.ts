@@ -11,16 +11,18 @@ export interface NodeStatus {
   readonly tone: 'neutral' | 'accent' | 'success' | 'warning' | 'danger';
 }
 
-/** Returns the nodes that currently see `id` in the given state. */
+/** Returns the nodes that currently see `id` in the given state, except for those in a region that is cut off from it. */
 export function reportersOf({ nodes }: Cluster, id: string, state: 'suspect' | 'failed'): string[] {
+  const own = nodes.find((node) => node.id === id)?.region;
   return nodes
+    .filter(({ region, cutFrom }) => region === own || !cutFrom.includes(id))
     .filter(({ peers }) => peers.some((peer) => peer.id === id && peer.state === state))
     .map((node) => node.id);
 }
 
 /** A link shows the worse of its two nodes' opinions of each other. */
 export function linkState(cluster: Cluster, one: string, other: string): LinkState {
-  if (!cluster.sides.some((side) => side.includes(one) && side.includes(other))) return 'cut';
+  if (cluster.nodes.some(({ id, cutFrom }) => id === one && cutFrom.includes(other))) return 'cut';
   const opinion = (from: string, to: string): string | undefined =>
     cluster.nodes.find(({ id }) => id === from)?.peers.find(({ id }) => id === to)?.state;
   const opinions = [opinion(one, other), opinion(other, one)];
@@ -29,10 +31,26 @@ export function linkState(cluster: Cluster, one: string, other: string): LinkSta
   return opinions.includes('up') ? 'up' : 'failed';
 }
 
+/** The link between two regions is as good as the best link between their nodes. */
+export function regionLinkState(cluster: Cluster, one: string, other: string): LinkState {
+  const idsIn = (name: string): string[] =>
+    cluster.nodes.filter(({ region }) => region === name).map(({ id }) => id);
+  const states = idsIn(one).flatMap((from) => idsIn(other).map((to) => linkState(cluster, from, to)));
+  return (['up', 'suspect', 'failed'] as const).find((state) => states.includes(state)) ?? 'cut';
+}
+
+/** A cut between regions doesn't single out any node, because both sides keep serving. */
+function isCutOff({ nodes, sides }: Cluster, id: string): boolean {
+  const region = nodes.find((node) => node.id === id)?.region;
+  const isNear = (other: string): boolean =>
+    nodes.some((node) => node.id === other && node.region === region);
+  return sides.find((side) => side.some(isNear))?.includes(id) === false;
+}
+
 export function statusOf(cluster: Cluster, id: string): NodeStatus {
   switch (cluster.nodes.find((node) => node.id === id)?.process) {
     case 'ready':
-      return cluster.sides[0]?.includes(id) === false
+      return isCutOff(cluster, id)
         ? { label: 'Cut off', tone: 'warning' }
         : { label: 'Running', tone: 'success' };
     case 'starting':

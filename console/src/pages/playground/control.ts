@@ -14,6 +14,7 @@ export type {
   LoadState,
   PlaygroundNode,
   PlaygroundState,
+  RegionsState,
   TimelineEvent,
 } from '../../../../src/cli/dev/playground/playground-state.ts';
 

@@ -18,7 +18,7 @@ export function ExperimentCard({
   const node = query.get('node') ?? state.nodes.at(-1)?.id ?? '';
   const after = Number(query.get('after'));
   const lastId = state.events.at(-1)?.id ?? 0;
-  const experiments = experimentsOn(node);
+  const experiments = experimentsOn(node, state.regions?.list.at(-1)?.name);
   // If the URL is from an earlier run of the cluster, its event doesn't exist.
   const experiment =
     after <= lastId ? experiments.find(({ name }) => name === query.get('experiment')) : undefined;
@@ -38,8 +38,8 @@ export function ExperimentCard({
     );
   }
   const running = state.nodes.filter(({ process }) => process === 'ready').length;
-  const isReady =
-    running >= 3 && running === state.nodes.length && state.sides.length === 1 && !state.isChanging;
+  const isHealthy = running === state.nodes.length && state.sides.length === 1 && !state.isChanging;
+  const isReady = isHealthy && running >= 3;
   return (
     <Card
       title="Experiments"
@@ -48,10 +48,10 @@ export function ExperimentCard({
       }
     >
       <div className="playground-experiments">
-        {experiments.map(({ name, title }) => (
+        {experiments.map(({ name, title, nodesMin = 3 }) => (
           <Button
             key={name}
-            disabled={!isReady}
+            disabled={!isHealthy || running < nodesMin}
             onClick={() => setQuery({ experiment: name, node, after: String(lastId) })}
           >
             {title}

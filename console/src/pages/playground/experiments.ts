@@ -13,6 +13,8 @@ export interface Step {
 export interface Experiment {
   readonly name: string;
   readonly title: string;
+  /** Default: 3. */
+  readonly nodesMin?: number;
   readonly steps: readonly Step[];
   readonly conclusion: string;
 }
@@ -23,9 +25,38 @@ const startLoad: Step = {
   action: { kind: 'load', rate: 50 },
 };
 
-/** `node` is the node that the experiments disturb. */
-export function experimentsOn(node: string): readonly Experiment[] {
+function regionExperiment(region: string): Experiment {
+  return {
+    name: 'regions',
+    title: 'Cut off a region and watch the lag',
+    nodesMin: 2,
+    steps: [
+      {
+        text: 'Each region has its own replicas of every key. Cut the link, and watch the lag start to grow.',
+        button: `Isolate ${region}`,
+        action: { kind: 'cut', nodes: [region] },
+        until: { kind: 'failed', text: 'Waiting for the failure detectors' },
+      },
+      {
+        text: 'At LOCAL_QUORUM, both sides keep accepting writes. Add pears to a cart in one region, and plums in another.',
+        button: 'Write on both sides',
+        action: { kind: 'conflict' },
+      },
+      {
+        text: 'The lag keeps growing, because no region can prove what it has missed. Heal the link, and watch the lag fall.',
+        button: 'Reconnect the regions',
+        action: { kind: 'heal' },
+        until: { kind: 'caught-up', text: 'Waiting for the lag to fall' },
+      },
+    ],
+    conclusion: 'The regions have caught up. Neither write was lost: the cart has both as siblings.',
+  };
+}
+
+/** `node` is the node that the experiments disturb. `region` is undefined unless the cluster has several regions. */
+export function experimentsOn(node: string, region?: string): readonly Experiment[] {
   return [
+    ...(region === undefined ? [] : [regionExperiment(region)]),
     {
       name: 'handoff',
       title: 'Kill a node and watch hinted handoff',
@@ -92,7 +123,7 @@ export interface Progress {
   readonly step: number;
   /** True if the step's action is done, and its report hasn't arrived. */
   readonly isWaiting: boolean;
-  /** The key that the latest completed step reported. */
+  /** The latest key that a completed step reported. */
   readonly key?: string | undefined;
 }
 
@@ -115,7 +146,7 @@ export function progressOf(
     lastId = done.id;
     const report = until === undefined ? done : next(until.kind);
     if (report === undefined) return { step, isWaiting: true };
-    key = report.key;
+    key = report.key ?? key;
   }
   return { step: steps.length, isWaiting: false, key };
 }

@@ -1,11 +1,13 @@
 import { Pause, Play, Power, Scissors, Trash2, Zap } from 'lucide-react';
-import { type ReactElement, useState } from 'react';
+import { Fragment, type ReactElement, useState } from 'react';
 import { listText, plural } from '../../text/format.ts';
+import { byRegion } from '../../text/regions.ts';
 import { Button, IconButton } from '../../ui/button.tsx';
 import { Dialog } from '../../ui/dialog.tsx';
 import { NodeName } from '../../ui/node.tsx';
 import { reportersOf, statusOf } from './cluster-picture.ts';
 import type { Act, PlaygroundNode, PlaygroundState } from './control.ts';
+import { RegionRow } from './region-controls.tsx';
 
 interface ControlsProps {
   readonly state: PlaygroundState;
@@ -17,8 +19,13 @@ export function NodeControls({ state, act }: ControlsProps): ReactElement {
   return (
     <>
       <ul className="playground-nodes" aria-label="Nodes">
-        {state.nodes.map((node) => (
-          <NodeRow key={node.id} state={state} act={act} node={node} onRemove={() => setRemoving(node)} />
+        {byRegion(state.nodes, ({ region }) => region).map(([name, nodes]) => (
+          <Fragment key={name}>
+            {state.regions !== undefined && name !== '' && <RegionRow state={state} name={name} act={act} />}
+            {nodes.map((node) => (
+              <NodeRow key={node.id} state={state} act={act} node={node} onRemove={() => setRemoving(node)} />
+            ))}
+          </Fragment>
         ))}
       </ul>
       {removing !== undefined && (
@@ -55,7 +62,7 @@ function NodeRow({
 }: ControlsProps & { readonly node: PlaygroundNode; onRemove(): void }): ReactElement {
   const { id, process } = node;
   const isDown = process === 'stopped';
-  const isAlone = state.sides.some((side) => side.length === 1 && side[0] === id);
+  const isAlone = node.cutFrom.length === state.nodes.length - 1;
   // Each toggle is one element, so that it keeps the keyboard focus when its meaning changes.
   const buttons = [
     isDown

@@ -11,8 +11,10 @@ import { type Act, type PlaygroundState, perform, usePlayground } from './contro
 import { ExperimentCard } from './experiment-card.tsx';
 import { LoadCard } from './load-card.tsx';
 import { NodeControls, SplitDialog } from './node-controls.tsx';
+import { DelayControl } from './region-controls.tsx';
 import { TimelineCard } from './timeline-card.tsx';
 import './playground.css';
+import './regions.css';
 
 export function PlaygroundPage(): ReactElement {
   const query = usePlayground();
@@ -40,7 +42,11 @@ export function PlaygroundPage(): ReactElement {
           ) : (
             <div className="playground-layout">
               <div className="stack">
-                <Card title="Cluster" description={summaryOf(data)}>
+                <Card
+                  title="Cluster"
+                  description={summaryOf(data)}
+                  actions={data.regions && <DelayControl regions={data.regions} act={act} />}
+                >
                   <ClusterDiagram state={data} />
                   <NodeControls state={data} act={act} />
                 </Card>
@@ -89,13 +95,14 @@ function ClusterActions({
   );
 }
 
-function summaryOf({ nodes, sides, isChanging }: PlaygroundState): string {
+function summaryOf({ nodes, sides, regions, isChanging }: PlaygroundState): string {
   const running = nodes.filter(({ process }) => process === 'ready').length;
   return [
     running === 0
       ? 'No node is running. Start one to continue.'
       : `${running} of ${nodes.length} nodes ${running === 1 ? 'is' : 'are'} running.`,
-    ...(sides.length > 1
+    ...(regions?.cuts.map((cut) => `${cut}.`) ?? []),
+    ...(sides.length > 1 && regions === undefined
       ? [`${listText(sides.slice(1).flat())} cannot reach ${listText(sides[0] ?? [])}.`]
       : []),
     ...(isChanging ? ['A membership change is in progress.'] : []),
