@@ -11,8 +11,8 @@ const buckets = [{ name: 'carts', copies: { eu: 2, us: 2 } }];
 const members = 'eu/e1@host1/a eu/e2@host2/b us/u1@host3/a us/u2@host4/a';
 
 test('a joining node gets its region from --member', () => {
-  const { config } = parsed('eu/e1@host1:1:2:3/rack/a*2', { join: [{ host: 'host2' }] });
-  expect(config.members).toMatchObject([{ id: 'e1', region: 'eu', httpPort: 3, zone: 'rack/a', weight: 2 }]);
+  const { config } = parsed('eu/e1@host1:1:2:3/rack-a*2', { join: [{ host: 'host2' }] });
+  expect(config.members).toMatchObject([{ id: 'e1', region: 'eu', httpPort: 3, zone: 'rack-a', weight: 2 }]);
 });
 
 test.each(['EU', '1', 'constructor'])('rejects the region name %s', (region) => {
