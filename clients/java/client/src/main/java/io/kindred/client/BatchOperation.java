@@ -116,6 +116,9 @@ final class BatchOperation<Q, R, T> {
     if (trace == null) {
       trace = engine.trace();
     }
+    if (result.isDone() || engine.postpones(whole, Context.current(), this::attempt)) {
+      return;
+    }
     endpoint = engine.choose(Optional.empty(), endpoint);
     requested = open();
     whole.begin();

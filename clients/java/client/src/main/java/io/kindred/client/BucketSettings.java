@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.TreeMap;
+import java.util.stream.Collectors;
 
 /**
  * The settings that {@link KindredClient#ensureBucket} requires. A setting that you omit gets its
@@ -67,6 +68,34 @@ public final class BucketSettings {
   }
 
   /**
+   * Sets the number of replicas in each region. Use it instead of {@link #withReplication}.
+   *
+   * @param copies the number of replicas by region
+   * @return a copy with the new setting
+   */
+  public BucketSettings withCopies(Map<String, Integer> copies) {
+    return with("copies", text(copies));
+  }
+
+  /**
+   * Sets the region whose replicas normally lead the keys of a linearizable bucket.
+   *
+   * @param region the leader region
+   * @return a copy with the new setting
+   */
+  public BucketSettings withLeaderRegion(String region) {
+    return with("leader_region", region);
+  }
+
+  private static String text(Map<String, Integer> copies) {
+    return copies.entrySet().stream()
+        .filter(entry -> entry.getValue() != 0)
+        .map(entry -> entry.getKey() + "=" + entry.getValue())
+        .sorted()
+        .collect(Collectors.joining(","));
+  }
+
+  /**
    * Sets the consistency level of reads that don't specify one.
    *
    * @param level the level
@@ -99,6 +128,9 @@ public final class BucketSettings {
             "conflict_policy", word(bucket.getConflictPolicy()),
             "ttl_ms", bucket.hasDefaultTtl() ? Long.toString(ttlMillis) : "unset",
             "replication", Integer.toString(bucket.getReplication()),
+            "copies", bucket.getCopiesCount() > 0 ? text(bucket.getCopiesMap()) : "unset",
+            "leader_region",
+                bucket.getLeaderRegion().isEmpty() ? "unset" : bucket.getLeaderRegion(),
             "read_level", word(bucket.getDefaultRead()),
             "write_level", word(bucket.getDefaultWrite()));
     return settings.keySet().stream()

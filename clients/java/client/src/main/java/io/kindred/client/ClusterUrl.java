@@ -1,8 +1,10 @@
 package io.kindred.client;
 
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
+import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -11,8 +13,9 @@ import java.util.regex.Pattern;
  *
  * @param endpoints the addresses, as {@code host:port}
  * @param tls whether the scheme requires TLS
+ * @param query the values of the region and failover parameters
  */
-record ClusterUrl(List<String> endpoints, boolean tls) {
+record ClusterUrl(List<String> endpoints, boolean tls, Map<String, String> query) {
 
   private static final int DEFAULT_PORT = 7400;
   private static final Pattern ADDRESS =
@@ -21,8 +24,25 @@ record ClusterUrl(List<String> endpoints, boolean tls) {
       Pattern.compile(
           "(?i)(dns:///)?(localhost\\.?|127(\\.\\d{1,3}){3}|\\[(0*:)+0*1])(:\\d+)?|unix:.*");
 
+  private static final Pattern REGION_QUERY =
+      Pattern.compile(
+          "(.*://.*)\\?((?:region|failover)=[\\w.,-]+(?:&(?:region|failover)=[\\w.,-]+)?)");
+
+  ClusterUrl(List<String> endpoints, boolean tls) {
+    this(endpoints, tls, Map.of());
+  }
+
   static ClusterUrl parse(String text) {
     String rest = text.strip();
+    Map<String, String> query = new HashMap<>();
+    Matcher regional = REGION_QUERY.matcher(rest);
+    if (regional.matches()) {
+      rest = regional.group(1);
+      for (String parameter : regional.group(2).split("&", -1)) {
+        String[] parts = parameter.split("=", 2);
+        query.merge(parts[0], parts[1], (first, second) -> first + "," + second);
+      }
+    }
     if (rest.contains("@")) {
       throw new IllegalArgumentException(
           "a Kindred URL must not contain user info: pass the token to bearerToken, or set"
@@ -40,11 +60,12 @@ record ClusterUrl(List<String> endpoints, boolean tls) {
     }
     if (rest.contains("/") || rest.contains("?") || rest.contains("#")) {
       throw new IllegalArgumentException(
-          "a Kindred URL must not contain a path or a query: use kindred://host:port,host:port");
+          "a Kindred URL must not contain a path or a query, except ?region=eu&failover=us:"
+              + " use kindred://host:port,host:port");
     }
     List<String> endpoints =
         Arrays.stream(rest.split(",", -1)).map(part -> endpoint(part.strip(), isUrl)).toList();
-    return new ClusterUrl(endpoints, scheme.equals("kindreds"));
+    return new ClusterUrl(endpoints, scheme.equals("kindreds"), query);
   }
 
   private static String endpoint(String text, boolean portOptional) {

@@ -44,6 +44,8 @@ final class DirectRouting {
   DirectRouting(Engine engine, Mode mode) {
     this.engine = engine;
     this.mode = mode == Mode.LISTED && engine.pool().seeds().size() < 2 ? Mode.OFF : mode;
+    // A table lists only the replicas in one region.
+    engine.pool().regions().onSwitch().add(tables::clear);
   }
 
   /** Returns the endpoint for a first attempt, or empty if any endpoint will do. */
@@ -96,6 +98,7 @@ final class DirectRouting {
       return Optional.empty();
     }
     return placement.replicaAddresses(key).stream()
+        .filter(engine.pool().regions()::allows)
         .map(address -> engine.pool().at(address))
         .filter(endpoint -> endpoint.isUsable(System.nanoTime()))
         .findFirst();

@@ -22,7 +22,8 @@ final class EndpointPool {
   /** How many consecutive calls a busy client sends to one endpoint. */
   static final int RUN_CALLS = 128;
 
-  private final List<Endpoint> seeds;
+  private final List<Endpoint> listed;
+  private final Regions regions;
 
   /** The seeds and the nodes that direct routing has discovered. */
   private final Map<String, Endpoint> byAddress = new ConcurrentHashMap<>();
@@ -35,7 +36,12 @@ final class EndpointPool {
   EndpointPool(List<String> addresses, Connector connector, ScheduledExecutorService timer) {
     this.connector = connector;
     this.timer = timer;
-    this.seeds = addresses.stream().distinct().map(this::at).toList();
+    this.listed = addresses.stream().distinct().map(this::at).toList();
+    this.regions = new Regions(listed);
+  }
+
+  Regions regions() {
+    return regions;
   }
 
   /** Returns the endpoint for an address, creating it if necessary. */
@@ -51,7 +57,7 @@ final class EndpointPool {
    */
   void retain(Set<String> addresses) {
     for (Endpoint endpoint : byAddress.values()) {
-      if (!addresses.contains(endpoint.address()) && !seeds.contains(endpoint)) {
+      if (!addresses.contains(endpoint.address()) && !listed.contains(endpoint)) {
         byAddress.remove(endpoint.address());
         endpoint.close(ManagedChannel::shutdown);
       }
@@ -73,6 +79,10 @@ final class EndpointPool {
     if (closed) {
       throw Status.UNAVAILABLE.withDescription("the client is closed").asRuntimeException();
     }
+    List<Endpoint> seeds = seeds();
+    if (seeds.isEmpty()) {
+      throw Status.UNAVAILABLE.withDescription(regions.problem()).asRuntimeException();
+    }
     long start = position(busy);
     Endpoint connecting = null;
     Endpoint any = null;
@@ -90,11 +100,15 @@ final class EndpointPool {
       }
       any = any == null ? endpoint : any;
     }
-    if (last != null && last.connect() == ConnectivityState.READY) {
+    if (last != null
+        && regions.allows(last.address())
+        && last.connect() == ConnectivityState.READY) {
       return last;
     }
     for (Endpoint learned : byAddress.values()) {
-      if (learned != last && learned.connect() == ConnectivityState.READY) {
+      if (learned != last
+          && regions.allows(learned.address())
+          && learned.connect() == ConnectivityState.READY) {
         return learned;
       }
     }
@@ -123,19 +137,19 @@ final class EndpointPool {
     Endpoint next = next(last);
     long now = System.nanoTime();
     // The first of equal elements wins, so ties are broken round-robin.
-    return Stream.concat(Stream.of(next), seeds.stream())
+    return Stream.concat(Stream.of(next), seeds().stream())
         .filter(endpoint -> !failed.contains(endpoint) && endpoint.isUsable(now))
         .min(Comparator.comparingInt(endpoint -> endpoint.streams().streams()))
         .orElse(next);
   }
 
-  /** Returns the endpoints that the program listed. */
+  /** Returns the endpoints that the program listed, limited to the client's current region. */
   List<Endpoint> seeds() {
-    return seeds;
+    return regions.active();
   }
 
   List<Endpoint> all() {
-    return List.copyOf(byAddress.values());
+    return byAddress.values().stream().filter(one -> regions.allows(one.address())).toList();
   }
 
   void close() {

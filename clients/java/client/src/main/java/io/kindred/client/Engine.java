@@ -4,6 +4,7 @@ import io.grpc.Context;
 import io.grpc.Deadline;
 import io.grpc.MethodDescriptor;
 import java.time.Duration;
+import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -14,12 +15,15 @@ import java.util.concurrent.ScheduledExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiConsumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.function.UnaryOperator;
 
 /** The routing, timeout and retry logic that all of a client's operations share. */
 final class Engine {
+
+  private static final Duration REGION_POLL = Duration.ofMillis(20);
 
   private final EndpointPool pool;
   private final RetryPolicy policy;
@@ -43,7 +47,9 @@ final class Engine {
       ScheduledExecutorService timer,
       DirectRouting.Mode routingMode,
       Optional<Batcher.Settings> batching,
-      Optional<Supplier<Map<String, String>>> traceSource) {
+      Optional<Supplier<Map<String, String>>> traceSource,
+      List<String> regions,
+      BiConsumer<String, String> onRegionChange) {
     this.pool = pool;
     this.policy = policy;
     this.timeout = timeout;
@@ -53,6 +59,9 @@ final class Engine {
     this.batching = batching;
     this.traceSource = traceSource;
     this.routing = new DirectRouting(this, routingMode);
+    if (!regions.isEmpty()) {
+      pool.regions().restrict(regions, this, onRegionChange);
+    }
     if (routingMode == DirectRouting.Mode.ALL_NODES) {
       // Prefetch the default bucket's table. Other tables are fetched on first use.
       routing.placement(Key.DEFAULT_BUCKET);
@@ -236,6 +245,23 @@ final class Engine {
       }
     }
     return pool.next(last, busy);
+  }
+
+  /**
+   * Returns how long an operation may wait for its region, which leaves some time for an attempt.
+   */
+  Duration regionWait(Duration remaining) {
+    return remaining.minusNanos(Math.min(timeout.toNanos() / 2, TimeUnit.SECONDS.toNanos(1)));
+  }
+
+  /**
+   * Schedules an attempt for later, and returns true, if it should wait for the client's region.
+   */
+  boolean postpones(Attempts attempts, Context context, Runnable attempt) {
+    return pool.regions().isPending()
+        && !context.isCancelled()
+        && !regionWait(attempts.remaining()).isNegative()
+        && later(REGION_POLL, context, attempt);
   }
 
   /** Records the map version that a response reported. */

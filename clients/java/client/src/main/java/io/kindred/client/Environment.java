@@ -77,7 +77,7 @@ record Environment(Map<String, String> variables) {
     }
   }
 
-  private Optional<String> get(String name) {
+  Optional<String> get(String name) {
     return Optional.ofNullable(variables.get(name)).filter(value -> !value.isEmpty());
   }
 

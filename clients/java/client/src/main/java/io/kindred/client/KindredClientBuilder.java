@@ -20,6 +20,7 @@ import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BiConsumer;
 import java.util.function.Function;
 import java.util.function.LongSupplier;
 import java.util.function.Supplier;
@@ -46,6 +47,9 @@ public final class KindredClientBuilder {
   private Optional<Function<String, ManagedChannelBuilder<?>>> channels = Optional.empty();
   private Optional<Environment> environment = Optional.empty();
   private LongSupplier batchingClock = System::nanoTime;
+  private final Map<String, String> urlQuery = new HashMap<>();
+  private final Map<String, String> regionOptions = new HashMap<>();
+  private BiConsumer<String, String> onRegionChange = (from, to) -> {};
   private boolean requiresTls;
   private boolean allowPlaintextToken;
 
@@ -93,6 +97,7 @@ public final class KindredClientBuilder {
     ClusterUrl parsed = ClusterUrl.parse(url);
     endpoints.addAll(parsed.endpoints());
     requiresTls |= parsed.tls();
+    urlQuery.putAll(parsed.query());
     return this;
   }
 
@@ -245,6 +250,42 @@ public final class KindredClientBuilder {
   }
 
   /**
+   * Uses only the endpoints in one region. Operations fail if there are none. The default is
+   * KINDRED_REGION after {@link #fromEnv}, or else the URL's {@code region} parameter.
+   *
+   * @param name the client's region
+   * @return this builder
+   */
+  public KindredClientBuilder region(String name) {
+    regionOptions.put("region", name);
+    return this;
+  }
+
+  /**
+   * Lists the regions to switch to after two seconds without a ready node in the current region.
+   * The endpoints must include nodes of these regions. The default is KINDRED_FAILOVER after {@link
+   * #fromEnv}, or else the URL's {@code failover} parameter.
+   *
+   * @param names the regions, in order of preference
+   * @return this builder
+   */
+  public KindredClientBuilder failover(String... names) {
+    regionOptions.put("failover", String.join(",", names));
+    return this;
+  }
+
+  /**
+   * Sets a function that is called after the client has failed over or returned.
+   *
+   * @param listener receives the old and the new region, on the client's executor
+   * @return this builder
+   */
+  public KindredClientBuilder onRegionChange(BiConsumer<String, String> listener) {
+    onRegionChange = listener;
+    return this;
+  }
+
+  /**
    * Sends each request directly to a replica of its key, which saves a hop. When enabled, the
    * client connects to every node at its advertised address.
    *
@@ -344,7 +385,10 @@ public final class KindredClientBuilder {
       throw new IllegalArgumentException("a client needs at least one endpoint");
     }
     ClusterUrl url =
-        endpoints.isEmpty() ? environment.get().url() : new ClusterUrl(endpoints, requiresTls);
+        endpoints.isEmpty()
+            ? environment.get().url()
+            : new ClusterUrl(endpoints, requiresTls, urlQuery);
+    List<String> regions = chooseRegions(url);
     ChannelCredentials security = chooseCredentials(url.tls());
     Optional<Supplier<String>> bearer = token.or(() -> environment.flatMap(Environment::token));
     boolean warns =
@@ -382,8 +426,47 @@ public final class KindredClientBuilder {
                 new Batcher.Settings(bearer, timeout, batching.isPresent(), batchingClock))
             : Optional.empty();
     Engine engine =
-        new Engine(pool, policy, timeout, callbacks, owned, timer, routing, batches, traceSource);
+        new Engine(
+            pool,
+            policy,
+            timeout,
+            callbacks,
+            owned,
+            timer,
+            routing,
+            batches,
+            traceSource,
+            regions,
+            onRegionChange);
+    if (UpdateReads.impliesRegions(defaultRead.consistency())
+        || UpdateReads.impliesRegions(defaultWrite.consistency())) {
+      pool.regions().seen();
+    }
     return new KindredAsyncClient(engine, defaultRead, defaultWrite, resolvers);
+  }
+
+  /** Returns the client's region followed by the failover regions, or an empty list. */
+  private List<String> chooseRegions(ClusterUrl url) {
+    List<String> names = new ArrayList<>();
+    regionOption("region", "KINDRED_REGION", url).ifPresent(names::add);
+    String failover = regionOption("failover", "KINDRED_FAILOVER", url).orElse("");
+    if (!failover.isEmpty()) {
+      if (names.isEmpty()) {
+        throw new IllegalArgumentException("failover requires a region");
+      }
+      names.addAll(List.of(failover.strip().split(" *, *", -1)));
+    }
+    if (names.stream().filter(name -> name.matches("[\\w.-]+")).distinct().count() < names.size()) {
+      throw new IllegalArgumentException(
+          "region and failover must be distinct region names, such as eu and us");
+    }
+    return names;
+  }
+
+  private Optional<String> regionOption(String name, String variable, ClusterUrl url) {
+    return Optional.ofNullable(regionOptions.get(name))
+        .or(() -> environment.flatMap(variables -> variables.get(variable)))
+        .or(() -> Optional.ofNullable(url.query().get(name)));
   }
 
   private ChannelCredentials chooseCredentials(boolean tls) {

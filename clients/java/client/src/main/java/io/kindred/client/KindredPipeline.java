@@ -216,6 +216,9 @@ public final class KindredPipeline implements AutoCloseable {
     engine.trace().addTo(message);
     acquire(newAttempts);
     Attempts attempts = newAttempts.get();
+    if (engine.pool().regions().isPending()) {
+      engine.pool().regions().await(engine.regionWait(attempts.remaining()));
+    }
     PipelinedOperation<T> operation =
         new PipelinedOperation<>(key, message, attempts, decode, this::left);
     if (operation.bytes() > OPERATION_BYTES_MAX) {

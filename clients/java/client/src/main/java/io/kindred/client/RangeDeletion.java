@@ -23,14 +23,12 @@ final class RangeDeletion {
   }
 
   /** Returns the number of deleted keys. */
-  static long run(Engine engine, KeyRange range) {
+  static long run(Engine engine, KeyRange range, boolean local) {
     RangeDeletion deletion = new RangeDeletion(engine);
     boolean wholeBucket = range.prefix().size() == 0 && !Place.of(range.bucket()).hasGroup();
-    deletion.start(
-        StartDeleteRequest.newBuilder()
-            .setRange(range.toMessage())
-            .setWholeBucket(wholeBucket)
-            .build());
+    StartDeleteRequest.Builder request =
+        StartDeleteRequest.newBuilder().setRange(range.toMessage()).setWholeBucket(wholeBucket);
+    deletion.start((local ? request.setLocal(true) : request).build());
     return deletion.finish();
   }
 

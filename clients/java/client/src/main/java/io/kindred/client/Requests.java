@@ -181,7 +181,7 @@ final class Requests {
         .build();
   }
 
-  private static ConsistencyLevel level(Consistency level) {
+  static ConsistencyLevel level(Consistency level) {
     return ConsistencyLevel.valueOf("CONSISTENCY_LEVEL_" + level.name());
   }
 

@@ -162,7 +162,12 @@ final class Responses {
             .toList(),
         detail.getTopologyEpoch(),
         context(detail.getContext()),
-        detail.getField());
+        detail.getField(),
+        region(detail.getRegion()));
+  }
+
+  private static Optional<String> region(String name) {
+    return name.isEmpty() ? Optional.empty() : Optional.of(name);
   }
 
   private static Version version(io.kindred.v1.Version version) {
@@ -197,7 +202,8 @@ final class Responses {
         report.getReplicasAgreed(),
         report.getRepairStarted(),
         report.getCoordinator(),
-        report.getTopologyEpoch());
+        report.getTopologyEpoch(),
+        region(report.getRegion()));
   }
 
   private static WriteReport writeReport(io.kindred.v1.WriteReport report) {
@@ -208,7 +214,8 @@ final class Responses {
         report.getSynced(),
         report.getReplayed(),
         report.getCoordinator(),
-        report.getTopologyEpoch());
+        report.getTopologyEpoch(),
+        region(report.getRegion()));
   }
 
   private static Optional<Consistency> level(ConsistencyLevel level) {

@@ -86,6 +86,8 @@ final class ResumedStream<R> {
   private void begin() {
     delivered = false;
     Trace trace = engine.trace();
+    Regions regions = engine.pool().regions();
+    regions.await(engine.regionWait(attempts == null ? engine.timeoutNow() : attempts.remaining()));
     StreamConnections.Lease lease;
     try {
       synchronized (engine.pool()) {
@@ -93,13 +95,16 @@ final class ResumedStream<R> {
         lease = endpoint.streams().lease();
       }
     } catch (StatusRuntimeException e) {
-      // The client is closed.
+      // The client is closed, or its region has no endpoint.
       throw attempted().finallyFailed(AttemptFailure.ofThrown(e, false, ""));
     }
     Context.CancellableContext next = caller.withCancellation();
     next.addListener(ended -> lease.release(), Runnable::run);
     call = next;
-    if (closed) {
+    Runnable interrupt = () -> next.cancel(null);
+    regions.onSwitch().add(interrupt);
+    next.addListener(ended -> regions.onSwitch().remove(interrupt), Runnable::run);
+    if (closed || !regions.allows(endpoint.address())) {
       next.cancel(null);
     }
     Context previous = next.attach();
@@ -121,6 +126,10 @@ final class ResumedStream<R> {
     Attempts made = attempted();
     if (caller.isCancelled() || Thread.currentThread().isInterrupted()) {
       throw made.cancelled(true, endpoint.address());
+    }
+    if (!engine.pool().regions().allows(endpoint.address())) {
+      // The client has switched to another region, where the stream resumes at once.
+      return;
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, true, endpoint.address());
     if (corrects.test(failure)) {

@@ -123,7 +123,8 @@ record SerializedException(
       List<ReplicaFailure> failures,
       long topologyEpoch,
       CausalContext context,
-      String field)
+      String field,
+      String region)
       implements Serializable {
 
     static Detail of(ErrorDetail detail) {
@@ -138,7 +139,8 @@ record SerializedException(
           detail.failures(),
           detail.topologyEpoch(),
           detail.context().orElse(null),
-          detail.field());
+          detail.field(),
+          detail.region().orElse(null));
     }
 
     ErrorDetail restore() {
@@ -153,7 +155,8 @@ record SerializedException(
           failures,
           topologyEpoch,
           Optional.ofNullable(context),
-          field);
+          field,
+          Optional.ofNullable(region));
     }
   }
 }

@@ -225,11 +225,26 @@ public final class TypedBucket<T> {
    * @throws KindredException if some keys remain, for example because they changed concurrently
    */
   public long deletePrefix(String prefix) {
+    return deleteRange(prefix, false);
+  }
+
+  /**
+   * Like {@link #deletePrefix}, but works at LOCAL_QUORUM instead of EACH_QUORUM. Writes that
+   * haven't arrived from other regions survive the deletion.
+   *
+   * @param prefix the prefix, which must not be empty
+   * @return the number of deleted keys
+   */
+  public long deletePrefixLocally(String prefix) {
+    return deleteRange(prefix, true);
+  }
+
+  private long deleteRange(String prefix, boolean local) {
     if (prefix.isEmpty()) {
       throw new IllegalArgumentException(
           "the prefix must not be empty: to delete every key, call deleteAll");
     }
-    return RangeDeletion.run(client.async().engine(), KeyRange.prefix(name, prefix));
+    return RangeDeletion.run(client.async().engine(), KeyRange.prefix(name, prefix), local);
   }
 
   /**
@@ -238,7 +253,16 @@ public final class TypedBucket<T> {
    * @return the number of deleted keys
    */
   public long deleteAll() {
-    return RangeDeletion.run(client.async().engine(), KeyRange.all(name));
+    return RangeDeletion.run(client.async().engine(), KeyRange.all(name), false);
+  }
+
+  /**
+   * Deletes every key in the same way as {@link #deletePrefixLocally}.
+   *
+   * @return the number of deleted keys
+   */
+  public long deleteAllLocally() {
+    return RangeDeletion.run(client.async().engine(), KeyRange.all(name), true);
   }
 
   /**
@@ -251,6 +275,19 @@ public final class TypedBucket<T> {
   public TypedIteration<TypedEvent<T>> watch(String prefix) {
     return new TypedIteration<>(
         client.watch(KeyRange.prefix(name, prefix)), event -> Optional.of(eventOf(event)));
+  }
+
+  /**
+   * Like {@link #watch(String)}, with a consistency level. See {@link Watch#at}.
+   *
+   * @param prefix the prefix, or empty for all keys
+   * @param level the consistency level
+   * @return the events, which continue until you close the iteration
+   */
+  public TypedIteration<TypedEvent<T>> watch(String prefix, Consistency level) {
+    return new TypedIteration<>(
+        client.watch(KeyRange.prefix(name, prefix)).at(level),
+        event -> Optional.of(eventOf(event)));
   }
 
   private TypedEvent<T> eventOf(WatchEvent event) {

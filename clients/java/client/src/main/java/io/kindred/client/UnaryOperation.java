@@ -8,6 +8,7 @@ import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
 import io.kindred.v1.Operation;
+import io.kindred.v1.UpdateRequest;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
@@ -38,6 +39,10 @@ final class UnaryOperation<Q, R, T> {
   private final Context context = Context.current();
   private final CompletableFuture<T> result = new CompletableFuture<>();
   private Endpoint endpoint;
+
+  /** The endpoint of the first attempt of a CRDT update that may have been applied, or null. */
+  private Endpoint origin;
+
   private boolean pinned;
   private Trace trace;
   private volatile ClientCall<Q, R> call;
@@ -111,6 +116,9 @@ final class UnaryOperation<Q, R, T> {
     }
     AttemptFailure failure = AttemptFailure.ofCall(status, trailers, sent, endpoint.address());
     Optional<Duration> wait = attempts.failed(failure);
+    if (origin == null && request instanceof UpdateRequest && attempts.maybeApplied()) {
+      origin = endpoint;
+    }
     if (result.isDone()) {
       return;
     }
@@ -124,7 +132,8 @@ final class UnaryOperation<Q, R, T> {
       return;
     }
     if (context.isCancelled()) {
-      result.completeExceptionally(attempts.cancelled(false, endpoint.address()));
+      result.completeExceptionally(
+          attempts.cancelled(false, endpoint == null ? "" : endpoint.address()));
       return;
     }
     attempt();
@@ -160,6 +169,9 @@ final class UnaryOperation<Q, R, T> {
       if (trace == null) {
         trace = engine.trace();
       }
+      if (engine.postpones(attempts, context, UnaryOperation.this::attemptAgain)) {
+        return;
+      }
       // Retries are never batched, so a problem with streams costs a call at most one attempt.
       boolean batchable =
           endpoint == null && engine.batching().isPresent() && BatchedCall.supports(method);
@@ -167,6 +179,18 @@ final class UnaryOperation<Q, R, T> {
       endpoint = pinned ? endpoint : engine.choose(key, endpoint, inRuns);
       attempts.begin();
       outgoing = attempts.applicable(attempts.maybeApplied() ? asRetry.apply(request) : request);
+      if (origin != null) {
+        engine
+            .pool()
+            .regions()
+            .near(origin, endpoint, attempts.remaining())
+            .thenAccept(
+                near -> {
+                  endpoint = near;
+                  context.run(this::sendAlone);
+                });
+        return;
+      }
       if (batchable) {
         Batcher batcher = endpoint.batcher(engine.batching().get());
         counted.set(batcher);

@@ -102,7 +102,7 @@ final class UpdateOperation {
   private void read() {
     begun++;
     cycleStartNanos = System.nanoTime();
-    run(() -> client.get(key, readOptions(seen)), this::modify, this::fail);
+    run(() -> UpdateReads.read(client, key, options, seen), this::modify, this::fail);
   }
 
   private void modify(GetResult state) {
@@ -208,7 +208,7 @@ final class UpdateOperation {
   private void resolveSiblings(CausalContext seenLast, Dot written, UpdateResult done) {
     cycleStartNanos = System.nanoTime();
     run(
-        () -> client.get(key, readOptions(Optional.of(seenLast))),
+        () -> UpdateReads.read(client, key, options, Optional.of(seenLast)),
         state -> {
           if (!(state instanceof Conflict conflict)) {
             Optional<Value> value = state.versions().stream().findFirst().flatMap(Version::value);
@@ -302,11 +302,6 @@ final class UpdateOperation {
     }
     PutOptions put = PutOptions.replacing(context).withWrite(write);
     return client.put(key, value.get(), expiry.map(put::withExpiry).orElse(put));
-  }
-
-  private ReadOptions readOptions(Optional<CausalContext> minimum) {
-    ReadOptions read = options.read().orElse(ReadOptions.at(Consistency.QUORUM));
-    return minimum.map(least -> read.toBuilder().minContext(least).build()).orElse(read);
   }
 
   private ConflictException conflict(

@@ -6,7 +6,8 @@ import java.util.Optional;
  * Options for a read-modify-write update.
  *
  * @param resolver the sibling resolver, or empty to use the bucket's registered resolver, if any
- * @param read the read options, or empty for QUORUM
+ * @param read the read options, or empty for QUORUM, or for LOCAL_QUORUM if the client or the
+ *     bucket defaults to a local level
  * @param write the write options, or empty for the client's defaults
  * @param expiry the new value's expiration, or empty for the bucket's default
  * @param attemptsMax the maximum number of attempts. The limit applies separately to writing the

@@ -48,6 +48,17 @@ public final class Watch extends ResumedIteration<WatchResponse, WatchEvent> {
   }
 
   /**
+   * Returns a copy of this watch whose {@link WatchEvent.Synced} events refer to reads at a level.
+   * The level matters only in a cluster with regions, and defaults to the bucket's read level.
+   *
+   * @param level the consistency level
+   * @return a new watch
+   */
+  public Watch at(Consistency level) {
+    return new Watch(engine, request.toBuilder().setConsistency(Requests.level(level)).build());
+  }
+
+  /**
    * Returns a copy of this watch that omits the values' data.
    *
    * @return a new watch

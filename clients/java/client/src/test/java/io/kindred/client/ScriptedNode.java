@@ -23,12 +23,15 @@ import io.kindred.v1.GetPlacementRequest;
 import io.kindred.v1.GetPlacementResponse;
 import io.kindred.v1.GetRequest;
 import io.kindred.v1.GetResponse;
+import io.kindred.v1.GetTopologyRequest;
+import io.kindred.v1.GetTopologyResponse;
 import io.kindred.v1.KeyValueServiceGrpc.KeyValueServiceImplBase;
 import io.kindred.v1.MergedValue;
 import io.kindred.v1.PipelineRequest;
 import io.kindred.v1.PipelineResponse;
 import io.kindred.v1.PutRequest;
 import io.kindred.v1.PutResponse;
+import io.kindred.v1.RegionStatus;
 import io.kindred.v1.ScanRequest;
 import io.kindred.v1.ScanResponse;
 import io.kindred.v1.TopologyServiceGrpc.TopologyServiceImplBase;
@@ -74,6 +77,8 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
 
   /** The placement table to serve, or null for none. */
   volatile GetPlacementResponse placement;
+
+  volatile RegionStatus region = RegionStatus.getDefaultInstance();
 
   final AtomicInteger placementRequests = new AtomicInteger();
 
@@ -227,6 +232,12 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   }
 
   private final class Topology extends TopologyServiceImplBase {
+    @Override
+    public void getTopology(
+        GetTopologyRequest request, StreamObserver<GetTopologyResponse> observer) {
+      succeed(observer, GetTopologyResponse.newBuilder().setRegionStatus(region).build());
+    }
+
     @Override
     public void getPlacement(
         GetPlacementRequest request, StreamObserver<GetPlacementResponse> observer) {

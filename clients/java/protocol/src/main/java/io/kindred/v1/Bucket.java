@@ -39,6 +39,7 @@ private static final long serialVersionUID = 0L;
     defaultDurability_ = 0;
     conflictPolicy_ = 0;
     defaultBlindWrite_ = 0;
+    leaderRegion_ = "";
   }
 
   public static final com.google.protobuf.Descriptors.Descriptor
@@ -51,6 +52,18 @@ private static final long serialVersionUID = 0L;
     return io.kindred.v1.BucketProto.internal_static_kindred_v1_Bucket_descriptor;
   }
 
+  @SuppressWarnings({"rawtypes"})
+  @java.lang.Override
+  protected com.google.protobuf.MapFieldReflectionAccessor internalGetMapFieldReflection(
+      int number) {
+    switch (number) {
+      case 20:
+        return internalGetCopies();
+      default:
+        throw new RuntimeException(
+            "Invalid map field number: " + number);
+    }
+  }
   @java.lang.Override
   protected com.google.protobuf.GeneratedMessage.FieldAccessorTable
       internalGetFieldAccessorTable() {
@@ -365,6 +378,152 @@ private static final long serialVersionUID = 0L;
     return maxValueBytes_;
   }
 
+  public static final int COPIES_FIELD_NUMBER = 20;
+  private static final class CopiesDefaultEntryHolder {
+    static final com.google.protobuf.MapEntry<
+        java.lang.String, java.lang.Integer> defaultEntry =
+            com.google.protobuf.MapEntry
+            .<java.lang.String, java.lang.Integer>newDefaultInstance(
+                io.kindred.v1.BucketProto.internal_static_kindred_v1_Bucket_CopiesEntry_descriptor, 
+                com.google.protobuf.WireFormat.FieldType.STRING,
+                "",
+                com.google.protobuf.WireFormat.FieldType.UINT32,
+                0);
+  }
+  @SuppressWarnings("serial")
+  private com.google.protobuf.MapField<
+      java.lang.String, java.lang.Integer> copies_;
+  private com.google.protobuf.MapField<java.lang.String, java.lang.Integer>
+  internalGetCopies() {
+    if (copies_ == null) {
+      return com.google.protobuf.MapField.emptyMapField(
+          CopiesDefaultEntryHolder.defaultEntry);
+    }
+    return copies_;
+  }
+  public int getCopiesCount() {
+    return internalGetCopies().getMap().size();
+  }
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  @java.lang.Override
+  public boolean containsCopies(
+      java.lang.String key) {
+    java.util.Objects.requireNonNull(key, "map key");
+    return internalGetCopies().getMap().containsKey(key);
+  }
+  /**
+   * Use {@link #getCopiesMap()} instead.
+   */
+  @java.lang.Override
+  @java.lang.Deprecated
+  public java.util.Map<java.lang.String, java.lang.Integer> getCopies() {
+    return getCopiesMap();
+  }
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  @java.lang.Override
+  public java.util.Map<java.lang.String, java.lang.Integer> getCopiesMap() {
+    return internalGetCopies().getMap();
+  }
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  @java.lang.Override
+  public int getCopiesOrDefault(
+      java.lang.String key,
+      int defaultValue) {
+    java.util.Objects.requireNonNull(key, "map key");
+    java.util.Map<java.lang.String, java.lang.Integer> map =
+        internalGetCopies().getMap();
+    return map.containsKey(key) ? map.get(key) : defaultValue;
+  }
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  @java.lang.Override
+  public int getCopiesOrThrow(
+      java.lang.String key) {
+    java.util.Objects.requireNonNull(key, "map key");
+    java.util.Map<java.lang.String, java.lang.Integer> map =
+        internalGetCopies().getMap();
+    if (!map.containsKey(key)) {
+      throw new java.lang.IllegalArgumentException();
+    }
+    return map.get(key);
+  }
+
+  public static final int LEADER_REGION_FIELD_NUMBER = 21;
+  @SuppressWarnings("serial")
+  private volatile java.lang.Object leaderRegion_ = "";
+  /**
+   * <pre>
+   * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+   * cluster has no regions.
+   * </pre>
+   *
+   * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+   * @return The leaderRegion.
+   */
+  @java.lang.Override
+  public java.lang.String getLeaderRegion() {
+    java.lang.Object ref = leaderRegion_;
+    if (ref instanceof java.lang.String) {
+      return (java.lang.String) ref;
+    } else {
+      com.google.protobuf.ByteString bs = 
+          (com.google.protobuf.ByteString) ref;
+      java.lang.String s = bs.toStringUtf8();
+      leaderRegion_ = s;
+      return s;
+    }
+  }
+  /**
+   * <pre>
+   * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+   * cluster has no regions.
+   * </pre>
+   *
+   * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+   * @return The bytes for leaderRegion.
+   */
+  @java.lang.Override
+  public com.google.protobuf.ByteString
+      getLeaderRegionBytes() {
+    java.lang.Object ref = leaderRegion_;
+    if (ref instanceof java.lang.String) {
+      com.google.protobuf.ByteString b = 
+          com.google.protobuf.ByteString.copyFromUtf8(
+              (java.lang.String) ref);
+      leaderRegion_ = b;
+      return b;
+    } else {
+      return (com.google.protobuf.ByteString) ref;
+    }
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -414,6 +573,15 @@ private static final long serialVersionUID = 0L;
     }
     if (maxValueBytes_ != 0L) {
       output.writeUInt64(17, maxValueBytes_);
+    }
+    com.google.protobuf.GeneratedMessage
+      .serializeStringMapTo(
+        output,
+        internalGetCopies(),
+        CopiesDefaultEntryHolder.defaultEntry,
+        20);
+    if (!com.google.protobuf.GeneratedMessage.isStringEmpty(leaderRegion_)) {
+      com.google.protobuf.GeneratedMessage.writeString(output, 21, leaderRegion_);
     }
     getUnknownFields().writeTo(output);
   }
@@ -466,6 +634,19 @@ private static final long serialVersionUID = 0L;
       size += com.google.protobuf.CodedOutputStream
         .computeUInt64Size(17, maxValueBytes_);
     }
+    for (java.util.Map.Entry<java.lang.String, java.lang.Integer> entry
+         : internalGetCopies().getMap().entrySet()) {
+      com.google.protobuf.MapEntry<java.lang.String, java.lang.Integer>
+      copies__ = CopiesDefaultEntryHolder.defaultEntry.newBuilderForType()
+          .setKey(entry.getKey())
+          .setValue(entry.getValue())
+          .buildPartial();
+      size += com.google.protobuf.CodedOutputStream
+          .computeMessageSize(20, copies__);
+    }
+    if (!com.google.protobuf.GeneratedMessage.isStringEmpty(leaderRegion_)) {
+      size += com.google.protobuf.GeneratedMessage.computeStringSize(21, leaderRegion_);
+    }
     return size;
   }
   @java.lang.Override
@@ -511,6 +692,10 @@ private static final long serialVersionUID = 0L;
     }
     if (getMaxValueBytes()
         != other.getMaxValueBytes()) return false;
+    if (!internalGetCopies().equals(
+        other.internalGetCopies())) return false;
+    if (!getLeaderRegion()
+        .equals(other.getLeaderRegion())) return false;
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -549,6 +734,12 @@ private static final long serialVersionUID = 0L;
     hash = (37 * hash) + MAX_VALUE_BYTES_FIELD_NUMBER;
     hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
         getMaxValueBytes());
+    if (!internalGetCopies().getMap().isEmpty()) {
+      hash = (37 * hash) + COPIES_FIELD_NUMBER;
+      hash = (53 * hash) + internalGetCopies().hashCode();
+    }
+    hash = (37 * hash) + LEADER_REGION_FIELD_NUMBER;
+    hash = (53 * hash) + getLeaderRegion().hashCode();
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -662,6 +853,28 @@ private static final long serialVersionUID = 0L;
       return io.kindred.v1.BucketProto.internal_static_kindred_v1_Bucket_descriptor;
     }
 
+    @SuppressWarnings({"rawtypes"})
+    protected com.google.protobuf.MapFieldReflectionAccessor internalGetMapFieldReflection(
+        int number) {
+      switch (number) {
+        case 20:
+          return internalGetCopies();
+        default:
+          throw new RuntimeException(
+              "Invalid map field number: " + number);
+      }
+    }
+    @SuppressWarnings({"rawtypes"})
+    protected com.google.protobuf.MapFieldReflectionAccessor internalGetMutableMapFieldReflection(
+        int number) {
+      switch (number) {
+        case 20:
+          return internalGetMutableCopies();
+        default:
+          throw new RuntimeException(
+              "Invalid map field number: " + number);
+      }
+    }
     @java.lang.Override
     protected com.google.protobuf.GeneratedMessage.FieldAccessorTable
         internalGetFieldAccessorTable() {
@@ -706,6 +919,8 @@ private static final long serialVersionUID = 0L;
         defaultTtlBuilder_ = null;
       }
       maxValueBytes_ = 0L;
+      internalGetMutableCopies().clear();
+      leaderRegion_ = "";
       return this;
     }
 
@@ -779,6 +994,13 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000800) != 0)) {
         result.maxValueBytes_ = maxValueBytes_;
       }
+      if (((from_bitField0_ & 0x00001000) != 0)) {
+        result.copies_ = internalGetCopies();
+        result.copies_.makeImmutable();
+      }
+      if (((from_bitField0_ & 0x00002000) != 0)) {
+        result.leaderRegion_ = leaderRegion_;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -831,6 +1053,14 @@ private static final long serialVersionUID = 0L;
       }
       if (other.getMaxValueBytes() != 0L) {
         setMaxValueBytes(other.getMaxValueBytes());
+      }
+      internalGetMutableCopies().mergeFrom(
+          other.internalGetCopies());
+      bitField0_ |= 0x00001000;
+      if (!other.getLeaderRegion().isEmpty()) {
+        leaderRegion_ = other.leaderRegion_;
+        bitField0_ |= 0x00002000;
+        onChanged();
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -918,6 +1148,20 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000800;
               break;
             } // case 136
+            case 162: {
+              com.google.protobuf.MapEntry<java.lang.String, java.lang.Integer>
+              copies__ = input.readMessage(
+                  CopiesDefaultEntryHolder.defaultEntry.getParserForType(), extensionRegistry);
+              internalGetMutableCopies().getMutableMap().put(
+                  copies__.getKey(), copies__.getValue());
+              bitField0_ |= 0x00001000;
+              break;
+            } // case 162
+            case 170: {
+              leaderRegion_ = input.readStringRequireUtf8();
+              bitField0_ |= 0x00002000;
+              break;
+            } // case 170
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1797,6 +2041,263 @@ private static final long serialVersionUID = 0L;
     public Builder clearMaxValueBytes() {
       bitField0_ = (bitField0_ & ~0x00000800);
       maxValueBytes_ = 0L;
+      onChanged();
+      return this;
+    }
+
+    private com.google.protobuf.MapField<
+        java.lang.String, java.lang.Integer> copies_;
+    private com.google.protobuf.MapField<java.lang.String, java.lang.Integer>
+        internalGetCopies() {
+      if (copies_ == null) {
+        return com.google.protobuf.MapField.emptyMapField(
+            CopiesDefaultEntryHolder.defaultEntry);
+      }
+      return copies_;
+    }
+    private com.google.protobuf.MapField<java.lang.String, java.lang.Integer>
+        internalGetMutableCopies() {
+      if (copies_ == null) {
+        copies_ = com.google.protobuf.MapField.newMapField(
+            CopiesDefaultEntryHolder.defaultEntry);
+      }
+      if (!copies_.isMutable()) {
+        copies_ = copies_.copy();
+      }
+      bitField0_ |= 0x00001000;
+      onChanged();
+      return copies_;
+    }
+    public int getCopiesCount() {
+      return internalGetCopies().getMap().size();
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    @java.lang.Override
+    public boolean containsCopies(
+        java.lang.String key) {
+      java.util.Objects.requireNonNull(key, "map key");
+      return internalGetCopies().getMap().containsKey(key);
+    }
+    /**
+     * Use {@link #getCopiesMap()} instead.
+     */
+    @java.lang.Override
+    @java.lang.Deprecated
+    public java.util.Map<java.lang.String, java.lang.Integer> getCopies() {
+      return getCopiesMap();
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    @java.lang.Override
+    public java.util.Map<java.lang.String, java.lang.Integer> getCopiesMap() {
+      return internalGetCopies().getMap();
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    @java.lang.Override
+    public int getCopiesOrDefault(
+        java.lang.String key,
+        int defaultValue) {
+      java.util.Objects.requireNonNull(key, "map key");
+      java.util.Map<java.lang.String, java.lang.Integer> map =
+          internalGetCopies().getMap();
+      return map.containsKey(key) ? map.get(key) : defaultValue;
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    @java.lang.Override
+    public int getCopiesOrThrow(
+        java.lang.String key) {
+      java.util.Objects.requireNonNull(key, "map key");
+      java.util.Map<java.lang.String, java.lang.Integer> map =
+          internalGetCopies().getMap();
+      if (!map.containsKey(key)) {
+        throw new java.lang.IllegalArgumentException();
+      }
+      return map.get(key);
+    }
+    public Builder clearCopies() {
+      bitField0_ = (bitField0_ & ~0x00001000);
+      internalGetMutableCopies().getMutableMap()
+          .clear();
+      return this;
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    public Builder removeCopies(
+        java.lang.String key) {
+      java.util.Objects.requireNonNull(key, "map key");
+      internalGetMutableCopies().getMutableMap()
+          .remove(key);
+      return this;
+    }
+    /**
+     * Use alternate mutation accessors instead.
+     */
+    @java.lang.Deprecated
+    public java.util.Map<java.lang.String, java.lang.Integer>
+        getMutableCopies() {
+      bitField0_ |= 0x00001000;
+      return internalGetMutableCopies().getMutableMap();
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    public Builder putCopies(
+        java.lang.String key,
+        int value) {
+      java.util.Objects.requireNonNull(key, "map key");
+
+      internalGetMutableCopies().getMutableMap()
+          .put(key, value);
+      bitField0_ |= 0x00001000;
+      return this;
+    }
+    /**
+     * <pre>
+     * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+     * regions.
+     * </pre>
+     *
+     * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+     */
+    public Builder putAllCopies(
+        java.util.Map<java.lang.String, java.lang.Integer> values) {
+      internalGetMutableCopies().getMutableMap()
+          .putAll(values);
+      bitField0_ |= 0x00001000;
+      return this;
+    }
+
+    private java.lang.Object leaderRegion_ = "";
+    /**
+     * <pre>
+     * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+     * cluster has no regions.
+     * </pre>
+     *
+     * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+     * @return The leaderRegion.
+     */
+    public java.lang.String getLeaderRegion() {
+      java.lang.Object ref = leaderRegion_;
+      if (!(ref instanceof java.lang.String)) {
+        com.google.protobuf.ByteString bs =
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        leaderRegion_ = s;
+        return s;
+      } else {
+        return (java.lang.String) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+     * cluster has no regions.
+     * </pre>
+     *
+     * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+     * @return The bytes for leaderRegion.
+     */
+    public com.google.protobuf.ByteString
+        getLeaderRegionBytes() {
+      java.lang.Object ref = leaderRegion_;
+      if (ref instanceof String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        leaderRegion_ = b;
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+     * cluster has no regions.
+     * </pre>
+     *
+     * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+     * @param value The leaderRegion to set.
+     * @return This builder for chaining.
+     */
+    public Builder setLeaderRegion(
+        java.lang.String value) {
+      java.util.Objects.requireNonNull(value);
+      leaderRegion_ = value;
+      bitField0_ |= 0x00002000;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+     * cluster has no regions.
+     * </pre>
+     *
+     * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearLeaderRegion() {
+      leaderRegion_ = getDefaultInstance().getLeaderRegion();
+      bitField0_ = (bitField0_ & ~0x00002000);
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+     * cluster has no regions.
+     * </pre>
+     *
+     * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+     * @param value The bytes for leaderRegion to set.
+     * @return This builder for chaining.
+     */
+    public Builder setLeaderRegionBytes(
+        com.google.protobuf.ByteString value) {
+      java.util.Objects.requireNonNull(value);
+      checkByteStringIsUtf8(value);
+      leaderRegion_ = value;
+      bitField0_ |= 0x00002000;
       onChanged();
       return this;
     }

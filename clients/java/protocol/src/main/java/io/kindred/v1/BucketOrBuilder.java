@@ -214,4 +214,83 @@ public interface BucketOrBuilder extends
    * @return The maxValueBytes.
    */
   long getMaxValueBytes();
+
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  int getCopiesCount();
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  boolean containsCopies(
+      java.lang.String key);
+  /**
+   * Use {@link #getCopiesMap()} instead.
+   */
+  @java.lang.Deprecated
+  java.util.Map<java.lang.String, java.lang.Integer>
+  getCopies();
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  java.util.Map<java.lang.String, java.lang.Integer>
+  getCopiesMap();
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  int getCopiesOrDefault(
+      java.lang.String key,
+      int defaultValue);
+  /**
+   * <pre>
+   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+   * regions.
+   * </pre>
+   *
+   * <code>map&lt;string, uint32&gt; copies = 20 [json_name = "copies"];</code>
+   */
+  int getCopiesOrThrow(
+      java.lang.String key);
+
+  /**
+   * <pre>
+   * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+   * cluster has no regions.
+   * </pre>
+   *
+   * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+   * @return The leaderRegion.
+   */
+  java.lang.String getLeaderRegion();
+  /**
+   * <pre>
+   * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+   * cluster has no regions.
+   * </pre>
+   *
+   * <code>string leader_region = 21 [json_name = "leaderRegion"];</code>
+   * @return The bytes for leaderRegion.
+   */
+  com.google.protobuf.ByteString
+      getLeaderRegionBytes();
 }

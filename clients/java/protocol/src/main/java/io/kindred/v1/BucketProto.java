@@ -32,6 +32,11 @@ public final class BucketProto extends com.google.protobuf.GeneratedFile {
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
       internal_static_kindred_v1_Bucket_fieldAccessorTable;
   static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_Bucket_CopiesEntry_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_Bucket_CopiesEntry_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
     internal_static_kindred_v1_GetBucketRequest_descriptor;
   static final 
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
@@ -62,7 +67,7 @@ public final class BucketProto extends com.google.protobuf.GeneratedFile {
     java.lang.String[] descriptorData = {
       "\n\027kindred/v1/bucket.proto\022\nkindred.v1\032\036g" +
       "oogle/protobuf/duration.proto\032\026kindred/v" +
-      "1/types.proto\"\221\006\n\006Bucket\022\022\n\004name\030\001 \001(\tR\004" +
+      "1/types.proto\"\251\007\n\006Bucket\022\022\n\004name\030\001 \001(\tR\004" +
       "name\022 \n\013replication\030\002 \001(\rR\013replication\022?" +
       "\n\014default_read\030\004 \001(\0162\034.kindred.v1.Consis" +
       "tencyLevelR\013defaultRead\022A\n\rdefault_write" +
@@ -78,30 +83,33 @@ public final class BucketProto extends com.google.protobuf.GeneratedFile {
       "s\022!\n\014max_siblings\030\r \001(\rR\013maxSiblings\022:\n\013" +
       "default_ttl\030\016 \001(\0132\031.google.protobuf.Dura" +
       "tionR\ndefaultTtl\022&\n\017max_value_bytes\030\021 \001(" +
-      "\004R\rmaxValueBytesJ\004\010\003\020\004J\004\010\t\020\nJ\004\010\n\020\013J\004\010\017\020\020" +
-      "J\004\010\020\020\021J\004\010\022\020\023J\004\010\023\020\024R\013datacentersR\016merge_f" +
-      "unctionR\nwrite_modeR\022idempotency_windowR" +
-      "\021tombstone_min_ageR\005quotaR\016storage_engin" +
-      "e\"&\n\020GetBucketRequest\022\022\n\004name\030\001 \001(\tR\004nam" +
-      "e\"?\n\021GetBucketResponse\022*\n\006bucket\030\001 \001(\0132\022" +
-      ".kindred.v1.BucketR\006bucket\"P\n\022ListBucket" +
-      "sRequest\022\033\n\tpage_size\030\001 \001(\rR\010pageSize\022\035\n" +
-      "\npage_token\030\002 \001(\tR\tpageToken\"k\n\023ListBuck" +
-      "etsResponse\022,\n\007buckets\030\001 \003(\0132\022.kindred.v" +
-      "1.BucketR\007buckets\022&\n\017next_page_token\030\002 \001" +
-      "(\tR\rnextPageToken*\263\001\n\016ConflictPolicy\022\037\n\033" +
-      "CONFLICT_POLICY_UNSPECIFIED\020\000\022\034\n\030CONFLIC" +
-      "T_POLICY_SIBLINGS\020\001\022#\n\037CONFLICT_POLICY_L" +
-      "AST_WRITE_WINS\020\002\022 \n\034CONFLICT_POLICY_LINE" +
-      "ARIZABLE\020\004\"\004\010\003\020\003*\025CONFLICT_POLICY_MERGE2" +
-      "\251\001\n\rBucketService\022H\n\tGetBucket\022\034.kindred" +
-      ".v1.GetBucketRequest\032\035.kindred.v1.GetBuc" +
-      "ketResponse\022N\n\013ListBuckets\022\036.kindred.v1." +
-      "ListBucketsRequest\032\037.kindred.v1.ListBuck" +
-      "etsResponseBe\n\rio.kindred.v1B\013BucketProt" +
-      "oP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKindred\\V1\342\002\026Ki" +
-      "ndred\\V1\\GPBMetadata\352\002\013Kindred::V1b\006prot" +
-      "o3"
+      "\004R\rmaxValueBytes\0226\n\006copies\030\024 \003(\0132\036.kindr" +
+      "ed.v1.Bucket.CopiesEntryR\006copies\022#\n\rlead" +
+      "er_region\030\025 \001(\tR\014leaderRegion\0329\n\013CopiesE" +
+      "ntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005value\030\002 \001(\rR\005v" +
+      "alue:\0028\001J\004\010\003\020\004J\004\010\t\020\nJ\004\010\n\020\013J\004\010\017\020\020J\004\010\020\020\021J\004" +
+      "\010\022\020\023J\004\010\023\020\024R\013datacentersR\016merge_functionR" +
+      "\nwrite_modeR\022idempotency_windowR\021tombsto" +
+      "ne_min_ageR\005quotaR\016storage_engine\"&\n\020Get" +
+      "BucketRequest\022\022\n\004name\030\001 \001(\tR\004name\"?\n\021Get" +
+      "BucketResponse\022*\n\006bucket\030\001 \001(\0132\022.kindred" +
+      ".v1.BucketR\006bucket\"P\n\022ListBucketsRequest" +
+      "\022\033\n\tpage_size\030\001 \001(\rR\010pageSize\022\035\n\npage_to" +
+      "ken\030\002 \001(\tR\tpageToken\"k\n\023ListBucketsRespo" +
+      "nse\022,\n\007buckets\030\001 \003(\0132\022.kindred.v1.Bucket" +
+      "R\007buckets\022&\n\017next_page_token\030\002 \001(\tR\rnext" +
+      "PageToken*\263\001\n\016ConflictPolicy\022\037\n\033CONFLICT" +
+      "_POLICY_UNSPECIFIED\020\000\022\034\n\030CONFLICT_POLICY" +
+      "_SIBLINGS\020\001\022#\n\037CONFLICT_POLICY_LAST_WRIT" +
+      "E_WINS\020\002\022 \n\034CONFLICT_POLICY_LINEARIZABLE" +
+      "\020\004\"\004\010\003\020\003*\025CONFLICT_POLICY_MERGE2\251\001\n\rBuck" +
+      "etService\022H\n\tGetBucket\022\034.kindred.v1.GetB" +
+      "ucketRequest\032\035.kindred.v1.GetBucketRespo" +
+      "nse\022N\n\013ListBuckets\022\036.kindred.v1.ListBuck" +
+      "etsRequest\032\037.kindred.v1.ListBucketsRespo" +
+      "nseBe\n\rio.kindred.v1B\013BucketProtoP\001\242\002\003KX" +
+      "X\252\002\nKindred.V1\312\002\nKindred\\V1\342\002\026Kindred\\V1" +
+      "\\GPBMetadata\352\002\013Kindred::V1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -114,7 +122,13 @@ public final class BucketProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_Bucket_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_Bucket_descriptor,
-        new java.lang.String[] { "Name", "Replication", "DefaultRead", "DefaultWrite", "DefaultHandoff", "DefaultDurability", "ConflictPolicy", "DefaultBlindWrite", "WarnSiblings", "MaxSiblings", "DefaultTtl", "MaxValueBytes", });
+        new java.lang.String[] { "Name", "Replication", "DefaultRead", "DefaultWrite", "DefaultHandoff", "DefaultDurability", "ConflictPolicy", "DefaultBlindWrite", "WarnSiblings", "MaxSiblings", "DefaultTtl", "MaxValueBytes", "Copies", "LeaderRegion", });
+    internal_static_kindred_v1_Bucket_CopiesEntry_descriptor =
+      internal_static_kindred_v1_Bucket_descriptor.getNestedType(0);
+    internal_static_kindred_v1_Bucket_CopiesEntry_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_Bucket_CopiesEntry_descriptor,
+        new java.lang.String[] { "Key", "Value", });
     internal_static_kindred_v1_GetBucketRequest_descriptor =
       getDescriptor().getMessageType(1);
     internal_static_kindred_v1_GetBucketRequest_fieldAccessorTable = new

@@ -14,8 +14,10 @@ package io.kindred.v1;
  * both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
  * (`INVALID_REQUEST`).
  *
- * Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
- * `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
+ * In a cluster with regions, N is the total over all regions. The region of a request is that of the node that the
+ * client called. The request's local replicas are the key's replicas in that region, or all of its replicas if the
+ * region has none. In a cluster without regions, `LOCAL_ONE` is the same as `ONE`, and both `LOCAL_QUORUM` and
+ * `EACH_QUORUM` are the same as `QUORUM`.
  * </pre>
  *
  * Protobuf enum {@code kindred.v1.ConsistencyLevel}
@@ -83,7 +85,7 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_ALL(6),
   /**
    * <pre>
-   * One replica in the coordinator's data center.
+   * One of the local replicas.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_ONE = 7;</code>
@@ -91,7 +93,9 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_LOCAL_ONE(7),
   /**
    * <pre>
-   * A majority of the replicas in the coordinator's data center.
+   * A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+   * don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+   * set `ReadOptions.min_context`.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_QUORUM = 8;</code>
@@ -99,7 +103,8 @@ public enum ConsistencyLevel
   CONSISTENCY_LEVEL_LOCAL_QUORUM(8),
   /**
    * <pre>
-   * A majority of the replicas in every data center.
+   * A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+   * with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_EACH_QUORUM = 9;</code>
@@ -187,7 +192,7 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_ALL_VALUE = 6;
   /**
    * <pre>
-   * One replica in the coordinator's data center.
+   * One of the local replicas.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_ONE = 7;</code>
@@ -195,7 +200,9 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_LOCAL_ONE_VALUE = 7;
   /**
    * <pre>
-   * A majority of the replicas in the coordinator's data center.
+   * A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+   * don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+   * set `ReadOptions.min_context`.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_LOCAL_QUORUM = 8;</code>
@@ -203,7 +210,8 @@ public enum ConsistencyLevel
   public static final int CONSISTENCY_LEVEL_LOCAL_QUORUM_VALUE = 8;
   /**
    * <pre>
-   * A majority of the replicas in every data center.
+   * A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+   * with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
    * </pre>
    *
    * <code>CONSISTENCY_LEVEL_EACH_QUORUM = 9;</code>

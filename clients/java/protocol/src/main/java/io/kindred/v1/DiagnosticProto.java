@@ -156,87 +156,91 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
       "H\000R\treplicaId\210\001\001\0222\n\005clock\030\013 \001(\0132\027.kindre" +
       "d.v1.VectorClockH\001R\005clock\210\001\001B\r\n\013_replica" +
       "_idB\010\n\006_clockJ\004\010\007\020\010R\rpending_hints\"%\n\024Ge" +
-      "tNodeStatusRequestJ\004\010\001\020\002R\007node_id\"\327\001\n\025Ge" +
+      "tNodeStatusRequestJ\004\010\001\020\002R\007node_id\"\255\002\n\025Ge" +
       "tNodeStatusResponse\022$\n\004node\030\001 \001(\0132\020.kind" +
       "red.v1.NodeR\004node\022E\n\006gauges\030\002 \003(\0132-.kind" +
       "red.v1.GetNodeStatusResponse.GaugesEntry" +
-      "R\006gauges\022\026\n\006alarms\030\003 \003(\tR\006alarms\0329\n\013Gaug" +
-      "esEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005value\030\002 \001(\004" +
-      "R\005value:\0028\001\"4\n\027GetClusterHealthRequest\022\031" +
-      "\n\010node_ids\030\001 \003(\tR\007nodeIds\"g\n\030GetClusterH" +
-      "ealthResponse\022\027\n\007node_id\030\001 \001(\tR\006nodeId\0222" +
-      "\n\007members\030\002 \003(\0132\030.kindred.v1.MemberHealt" +
-      "hR\007members\"\257\005\n\014MemberHealth\022\027\n\007node_id\030\001" +
-      " \001(\tR\006nodeId\022,\n\005error\030\002 \001(\0132\026.kindred.v1" +
-      ".ItemStatusR\005error\0229\n\nstart_time\030\003 \001(\0132\032" +
-      ".google.protobuf.TimestampR\tstartTime\0221\n" +
-      "\006uptime\030\004 \001(\0132\031.google.protobuf.Duration" +
-      "R\006uptime\022<\n\006gauges\030\005 \003(\0132$.kindred.v1.Me" +
-      "mberHealth.GaugesEntryR\006gauges\022)\n\006alarms" +
-      "\030\006 \003(\0132\021.kindred.v1.AlarmR\006alarms\022*\n\005pee" +
-      "rs\030\007 \003(\0132\024.kindred.v1.PeerViewR\005peers\0226\n" +
-      "\010counters\030\010 \001(\0132\032.kindred.v1.MemberCount" +
-      "ersR\010counters\0223\n\007latency\030\t \003(\0132\031.kindred" +
-      ".v1.LatencyBucketR\007latency\022<\n\thot_spots\030" +
-      "\n \001(\0132\037.kindred.v1.GetHotSpotsResponseR\010" +
-      "hotSpots\022(\n\020disk_total_bytes\030\013 \001(\004R\016disk" +
-      "TotalBytes\022&\n\017disk_free_bytes\030\014 \001(\004R\rdis" +
-      "kFreeBytes\022\035\n\ndata_bytes\030\r \001(\004R\tdataByte" +
-      "s\0329\n\013GaugesEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005va" +
-      "lue\030\002 \001(\004R\005value:\0028\001\"R\n\005Alarm\022\030\n\007problem" +
-      "\030\001 \001(\tR\007problem\022\026\n\006remedy\030\002 \001(\tR\006remedy\022" +
-      "\027\n\007peer_id\030\003 \001(\tR\006peerId\"\201\002\n\010PeerView\022\027\n" +
-      "\007node_id\030\001 \001(\tR\006nodeId\022+\n\005state\030\002 \001(\0162\025." +
-      "kindred.v1.NodeStateR\005state\022\020\n\003phi\030\003 \001(\001" +
-      "R\003phi\022\024\n\005hints\030\004 \001(\004R\005hints\022=\n\rlast_sync" +
-      "_ago\030\005 \001(\0132\031.google.protobuf.DurationR\013l" +
-      "astSyncAgo\022!\n\014hints_stored\030\006 \001(\004R\013hintsS" +
-      "tored\022%\n\016hints_replayed\030\007 \001(\004R\rhintsRepl" +
-      "ayed\"\245\002\n\016MemberCounters\022\024\n\005reads\030\001 \001(\004R\005" +
-      "reads\022\026\n\006writes\030\002 \001(\004R\006writes\022\026\n\006errors\030" +
-      "\003 \001(\004R\006errors\022!\n\014hints_stored\030\004 \001(\004R\013hin" +
-      "tsStored\022%\n\016hints_replayed\030\005 \001(\004R\rhintsR" +
-      "eplayed\022!\n\014read_repairs\030\006 \001(\004R\013readRepai" +
-      "rs\0220\n\024anti_entropy_repairs\030\007 \001(\004R\022antiEn" +
-      "tropyRepairs\022.\n\023reads_with_siblings\030\010 \001(" +
-      "\004R\021readsWithSiblings\"a\n\rLatencyBucket\022:\n" +
-      "\013upper_bound\030\001 \001(\0132\031.google.protobuf.Dur" +
-      "ationR\nupperBound\022\024\n\005count\030\002 \001(\004R\005count\"" +
-      "*\n\022GetHotSpotsRequest\022\024\n\005limit\030\001 \001(\rR\005li" +
-      "mit\"\203\002\n\023GetHotSpotsResponse\0221\n\006period\030\001 " +
-      "\001(\0132\031.google.protobuf.DurationR\006period\0222" +
-      "\n\025operations_per_second\030\002 \001(\001R\023operation" +
-      "sPerSecond\022&\n\004read\030\003 \003(\0132\022.kindred.v1.Ho" +
-      "tKeyR\004read\022,\n\007written\030\004 \003(\0132\022.kindred.v1" +
-      ".HotKeyR\007written\022/\n\007callers\030\005 \003(\0132\025.kind" +
-      "red.v1.HotCallerR\007callers\"_\n\006HotKey\022!\n\003k" +
-      "ey\030\001 \001(\0132\017.kindred.v1.KeyR\003key\0222\n\025operat" +
-      "ions_per_second\030\002 \001(\001R\023operationsPerSeco" +
-      "nd\"S\n\tHotCaller\022\022\n\004name\030\001 \001(\tR\004name\0222\n\025o" +
-      "perations_per_second\030\002 \001(\001R\023operationsPe" +
-      "rSecond\"S\n\030MeasureDivergenceRequest\022\026\n\006b" +
-      "ucket\030\001 \001(\tR\006bucket\022\037\n\013sample_keys\030\002 \001(\r" +
-      "R\nsampleKeys\"\332\001\n\031MeasureDivergenceRespon" +
-      "se\022\030\n\007sampled\030\001 \001(\rR\007sampled\022\034\n\tdivergen" +
-      "t\030\002 \001(\rR\tdivergent\022\030\n\007unknown\030\003 \001(\rR\007unk" +
-      "nown\022F\n\021oldest_divergence\030\004 \001(\0132\031.google" +
-      ".protobuf.DurationR\020oldestDivergence\022#\n\r" +
-      "unanswered_by\030\005 \003(\tR\014unansweredBy2\307\003\n\021Di" +
-      "agnosticService\022K\n\nInspectKey\022\035.kindred." +
-      "v1.InspectKeyRequest\032\036.kindred.v1.Inspec" +
-      "tKeyResponse\022T\n\rGetNodeStatus\022 .kindred." +
-      "v1.GetNodeStatusRequest\032!.kindred.v1.Get" +
-      "NodeStatusResponse\022]\n\020GetClusterHealth\022#" +
-      ".kindred.v1.GetClusterHealthRequest\032$.ki" +
-      "ndred.v1.GetClusterHealthResponse\022N\n\013Get" +
-      "HotSpots\022\036.kindred.v1.GetHotSpotsRequest" +
-      "\032\037.kindred.v1.GetHotSpotsResponse\022`\n\021Mea" +
-      "sureDivergence\022$.kindred.v1.MeasureDiver" +
-      "genceRequest\032%.kindred.v1.MeasureDiverge" +
-      "nceResponseBi\n\rio.kindred.v1B\017Diagnostic" +
-      "ProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKindred\\V1\342" +
-      "\002\026Kindred\\V1\\GPBMetadata\352\002\013Kindred::V1b\006" +
-      "proto3"
+      "R\006gauges\022\026\n\006alarms\030\003 \003(\tR\006alarms\022B\n\rregi" +
+      "on_status\030\004 \001(\0132\030.kindred.v1.RegionStatu" +
+      "sH\000R\014regionStatus\210\001\001\0329\n\013GaugesEntry\022\020\n\003k" +
+      "ey\030\001 \001(\tR\003key\022\024\n\005value\030\002 \001(\004R\005value:\0028\001B" +
+      "\020\n\016_region_status\"4\n\027GetClusterHealthReq" +
+      "uest\022\031\n\010node_ids\030\001 \003(\tR\007nodeIds\"g\n\030GetCl" +
+      "usterHealthResponse\022\027\n\007node_id\030\001 \001(\tR\006no" +
+      "deId\0222\n\007members\030\002 \003(\0132\030.kindred.v1.Membe" +
+      "rHealthR\007members\"\205\006\n\014MemberHealth\022\027\n\007nod" +
+      "e_id\030\001 \001(\tR\006nodeId\022,\n\005error\030\002 \001(\0132\026.kind" +
+      "red.v1.ItemStatusR\005error\0229\n\nstart_time\030\003" +
+      " \001(\0132\032.google.protobuf.TimestampR\tstartT" +
+      "ime\0221\n\006uptime\030\004 \001(\0132\031.google.protobuf.Du" +
+      "rationR\006uptime\022<\n\006gauges\030\005 \003(\0132$.kindred" +
+      ".v1.MemberHealth.GaugesEntryR\006gauges\022)\n\006" +
+      "alarms\030\006 \003(\0132\021.kindred.v1.AlarmR\006alarms\022" +
+      "*\n\005peers\030\007 \003(\0132\024.kindred.v1.PeerViewR\005pe" +
+      "ers\0226\n\010counters\030\010 \001(\0132\032.kindred.v1.Membe" +
+      "rCountersR\010counters\0223\n\007latency\030\t \003(\0132\031.k" +
+      "indred.v1.LatencyBucketR\007latency\022<\n\thot_" +
+      "spots\030\n \001(\0132\037.kindred.v1.GetHotSpotsResp" +
+      "onseR\010hotSpots\022(\n\020disk_total_bytes\030\013 \001(\004" +
+      "R\016diskTotalBytes\022&\n\017disk_free_bytes\030\014 \001(" +
+      "\004R\rdiskFreeBytes\022\035\n\ndata_bytes\030\r \001(\004R\tda" +
+      "taBytes\022B\n\rregion_status\030\016 \001(\0132\030.kindred" +
+      ".v1.RegionStatusH\000R\014regionStatus\210\001\001\0329\n\013G" +
+      "augesEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005value\030\002 " +
+      "\001(\004R\005value:\0028\001B\020\n\016_region_status\"R\n\005Alar" +
+      "m\022\030\n\007problem\030\001 \001(\tR\007problem\022\026\n\006remedy\030\002 " +
+      "\001(\tR\006remedy\022\027\n\007peer_id\030\003 \001(\tR\006peerId\"\201\002\n" +
+      "\010PeerView\022\027\n\007node_id\030\001 \001(\tR\006nodeId\022+\n\005st" +
+      "ate\030\002 \001(\0162\025.kindred.v1.NodeStateR\005state\022" +
+      "\020\n\003phi\030\003 \001(\001R\003phi\022\024\n\005hints\030\004 \001(\004R\005hints\022" +
+      "=\n\rlast_sync_ago\030\005 \001(\0132\031.google.protobuf" +
+      ".DurationR\013lastSyncAgo\022!\n\014hints_stored\030\006" +
+      " \001(\004R\013hintsStored\022%\n\016hints_replayed\030\007 \001(" +
+      "\004R\rhintsReplayed\"\245\002\n\016MemberCounters\022\024\n\005r" +
+      "eads\030\001 \001(\004R\005reads\022\026\n\006writes\030\002 \001(\004R\006write" +
+      "s\022\026\n\006errors\030\003 \001(\004R\006errors\022!\n\014hints_store" +
+      "d\030\004 \001(\004R\013hintsStored\022%\n\016hints_replayed\030\005" +
+      " \001(\004R\rhintsReplayed\022!\n\014read_repairs\030\006 \001(" +
+      "\004R\013readRepairs\0220\n\024anti_entropy_repairs\030\007" +
+      " \001(\004R\022antiEntropyRepairs\022.\n\023reads_with_s" +
+      "iblings\030\010 \001(\004R\021readsWithSiblings\"a\n\rLate" +
+      "ncyBucket\022:\n\013upper_bound\030\001 \001(\0132\031.google." +
+      "protobuf.DurationR\nupperBound\022\024\n\005count\030\002" +
+      " \001(\004R\005count\"*\n\022GetHotSpotsRequest\022\024\n\005lim" +
+      "it\030\001 \001(\rR\005limit\"\203\002\n\023GetHotSpotsResponse\022" +
+      "1\n\006period\030\001 \001(\0132\031.google.protobuf.Durati" +
+      "onR\006period\0222\n\025operations_per_second\030\002 \001(" +
+      "\001R\023operationsPerSecond\022&\n\004read\030\003 \003(\0132\022.k" +
+      "indred.v1.HotKeyR\004read\022,\n\007written\030\004 \003(\0132" +
+      "\022.kindred.v1.HotKeyR\007written\022/\n\007callers\030" +
+      "\005 \003(\0132\025.kindred.v1.HotCallerR\007callers\"_\n" +
+      "\006HotKey\022!\n\003key\030\001 \001(\0132\017.kindred.v1.KeyR\003k" +
+      "ey\0222\n\025operations_per_second\030\002 \001(\001R\023opera" +
+      "tionsPerSecond\"S\n\tHotCaller\022\022\n\004name\030\001 \001(" +
+      "\tR\004name\0222\n\025operations_per_second\030\002 \001(\001R\023" +
+      "operationsPerSecond\"S\n\030MeasureDivergence" +
+      "Request\022\026\n\006bucket\030\001 \001(\tR\006bucket\022\037\n\013sampl" +
+      "e_keys\030\002 \001(\rR\nsampleKeys\"\332\001\n\031MeasureDive" +
+      "rgenceResponse\022\030\n\007sampled\030\001 \001(\rR\007sampled" +
+      "\022\034\n\tdivergent\030\002 \001(\rR\tdivergent\022\030\n\007unknow" +
+      "n\030\003 \001(\rR\007unknown\022F\n\021oldest_divergence\030\004 " +
+      "\001(\0132\031.google.protobuf.DurationR\020oldestDi" +
+      "vergence\022#\n\runanswered_by\030\005 \003(\tR\014unanswe" +
+      "redBy2\307\003\n\021DiagnosticService\022K\n\nInspectKe" +
+      "y\022\035.kindred.v1.InspectKeyRequest\032\036.kindr" +
+      "ed.v1.InspectKeyResponse\022T\n\rGetNodeStatu" +
+      "s\022 .kindred.v1.GetNodeStatusRequest\032!.ki" +
+      "ndred.v1.GetNodeStatusResponse\022]\n\020GetClu" +
+      "sterHealth\022#.kindred.v1.GetClusterHealth" +
+      "Request\032$.kindred.v1.GetClusterHealthRes" +
+      "ponse\022N\n\013GetHotSpots\022\036.kindred.v1.GetHot" +
+      "SpotsRequest\032\037.kindred.v1.GetHotSpotsRes" +
+      "ponse\022`\n\021MeasureDivergence\022$.kindred.v1." +
+      "MeasureDivergenceRequest\032%.kindred.v1.Me" +
+      "asureDivergenceResponseBi\n\rio.kindred.v1" +
+      "B\017DiagnosticProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002" +
+      "\nKindred\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013K" +
+      "indred::V1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -275,7 +279,7 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_GetNodeStatusResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetNodeStatusResponse_descriptor,
-        new java.lang.String[] { "Node", "Gauges", "Alarms", });
+        new java.lang.String[] { "Node", "Gauges", "Alarms", "RegionStatus", });
     internal_static_kindred_v1_GetNodeStatusResponse_GaugesEntry_descriptor =
       internal_static_kindred_v1_GetNodeStatusResponse_descriptor.getNestedType(0);
     internal_static_kindred_v1_GetNodeStatusResponse_GaugesEntry_fieldAccessorTable = new
@@ -299,7 +303,7 @@ public final class DiagnosticProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_MemberHealth_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_MemberHealth_descriptor,
-        new java.lang.String[] { "NodeId", "Error", "StartTime", "Uptime", "Gauges", "Alarms", "Peers", "Counters", "Latency", "HotSpots", "DiskTotalBytes", "DiskFreeBytes", "DataBytes", });
+        new java.lang.String[] { "NodeId", "Error", "StartTime", "Uptime", "Gauges", "Alarms", "Peers", "Counters", "Latency", "HotSpots", "DiskTotalBytes", "DiskFreeBytes", "DataBytes", "RegionStatus", });
     internal_static_kindred_v1_MemberHealth_GaugesEntry_descriptor =
       internal_static_kindred_v1_MemberHealth_descriptor.getNestedType(0);
     internal_static_kindred_v1_MemberHealth_GaugesEntry_fieldAccessorTable = new

@@ -38,6 +38,7 @@ private static final long serialVersionUID = 0L;
     failures_ = java.util.Collections.emptyList();
     context_ = com.google.protobuf.ByteString.EMPTY;
     field_ = "";
+    region_ = "";
   }
 
   public static final com.google.protobuf.Descriptors.Descriptor
@@ -358,6 +359,68 @@ private static final long serialVersionUID = 0L;
     }
   }
 
+  public static final int REGION_FIELD_NUMBER = 12;
+  @SuppressWarnings("serial")
+  private volatile java.lang.Object region_ = "";
+  /**
+   * <pre>
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * </pre>
+   *
+   * <code>optional string region = 12 [json_name = "region"];</code>
+   * @return Whether the region field is set.
+   */
+  @java.lang.Override
+  public boolean hasRegion() {
+    return ((bitField0_ & 0x00000002) != 0);
+  }
+  /**
+   * <pre>
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * </pre>
+   *
+   * <code>optional string region = 12 [json_name = "region"];</code>
+   * @return The region.
+   */
+  @java.lang.Override
+  public java.lang.String getRegion() {
+    java.lang.Object ref = region_;
+    if (ref instanceof java.lang.String) {
+      return (java.lang.String) ref;
+    } else {
+      com.google.protobuf.ByteString bs = 
+          (com.google.protobuf.ByteString) ref;
+      java.lang.String s = bs.toStringUtf8();
+      region_ = s;
+      return s;
+    }
+  }
+  /**
+   * <pre>
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * </pre>
+   *
+   * <code>optional string region = 12 [json_name = "region"];</code>
+   * @return The bytes for region.
+   */
+  @java.lang.Override
+  public com.google.protobuf.ByteString
+      getRegionBytes() {
+    java.lang.Object ref = region_;
+    if (ref instanceof java.lang.String) {
+      com.google.protobuf.ByteString b = 
+          com.google.protobuf.ByteString.copyFromUtf8(
+              (java.lang.String) ref);
+      region_ = b;
+      return b;
+    } else {
+      return (com.google.protobuf.ByteString) ref;
+    }
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -404,6 +467,9 @@ private static final long serialVersionUID = 0L;
     }
     if (!com.google.protobuf.GeneratedMessage.isStringEmpty(field_)) {
       com.google.protobuf.GeneratedMessage.writeString(output, 11, field_);
+    }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      com.google.protobuf.GeneratedMessage.writeString(output, 12, region_);
     }
     getUnknownFields().writeTo(output);
   }
@@ -457,6 +523,9 @@ private static final long serialVersionUID = 0L;
     if (!com.google.protobuf.GeneratedMessage.isStringEmpty(field_)) {
       size += com.google.protobuf.GeneratedMessage.computeStringSize(11, field_);
     }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      size += com.google.protobuf.GeneratedMessage.computeStringSize(12, region_);
+    }
     return size;
   }
   @java.lang.Override
@@ -504,6 +573,11 @@ private static final long serialVersionUID = 0L;
         .equals(other.getContext())) return false;
     if (!getField()
         .equals(other.getField())) return false;
+    if (hasRegion() != other.hasRegion()) return false;
+    if (hasRegion()) {
+      if (!getRegion()
+          .equals(other.getRegion())) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -543,6 +617,10 @@ private static final long serialVersionUID = 0L;
     hash = (53 * hash) + getContext().hashCode();
     hash = (37 * hash) + FIELD_FIELD_NUMBER;
     hash = (53 * hash) + getField().hashCode();
+    if (hasRegion()) {
+      hash = (37 * hash) + REGION_FIELD_NUMBER;
+      hash = (53 * hash) + getRegion().hashCode();
+    }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -707,6 +785,7 @@ private static final long serialVersionUID = 0L;
       topologyEpoch_ = 0L;
       context_ = com.google.protobuf.ByteString.EMPTY;
       field_ = "";
+      region_ = "";
       return this;
     }
 
@@ -787,6 +866,10 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000400) != 0)) {
         result.field_ = field_;
       }
+      if (((from_bitField0_ & 0x00000800) != 0)) {
+        result.region_ = region_;
+        to_bitField0_ |= 0x00000002;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -858,6 +941,11 @@ private static final long serialVersionUID = 0L;
       if (!other.getField().isEmpty()) {
         field_ = other.field_;
         bitField0_ |= 0x00000400;
+        onChanged();
+      }
+      if (other.hasRegion()) {
+        region_ = other.region_;
+        bitField0_ |= 0x00000800;
         onChanged();
       }
       this.mergeUnknownFields(other.getUnknownFields());
@@ -949,6 +1037,11 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000400;
               break;
             } // case 90
+            case 98: {
+              region_ = input.readStringRequireUtf8();
+              bitField0_ |= 0x00000800;
+              break;
+            } // case 98
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1953,6 +2046,115 @@ private static final long serialVersionUID = 0L;
       checkByteStringIsUtf8(value);
       field_ = value;
       bitField0_ |= 0x00000400;
+      onChanged();
+      return this;
+    }
+
+    private java.lang.Object region_ = "";
+    /**
+     * <pre>
+     * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+     * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+     * </pre>
+     *
+     * <code>optional string region = 12 [json_name = "region"];</code>
+     * @return Whether the region field is set.
+     */
+    public boolean hasRegion() {
+      return ((bitField0_ & 0x00000800) != 0);
+    }
+    /**
+     * <pre>
+     * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+     * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+     * </pre>
+     *
+     * <code>optional string region = 12 [json_name = "region"];</code>
+     * @return The region.
+     */
+    public java.lang.String getRegion() {
+      java.lang.Object ref = region_;
+      if (!(ref instanceof java.lang.String)) {
+        com.google.protobuf.ByteString bs =
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        region_ = s;
+        return s;
+      } else {
+        return (java.lang.String) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+     * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+     * </pre>
+     *
+     * <code>optional string region = 12 [json_name = "region"];</code>
+     * @return The bytes for region.
+     */
+    public com.google.protobuf.ByteString
+        getRegionBytes() {
+      java.lang.Object ref = region_;
+      if (ref instanceof String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        region_ = b;
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+     * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+     * </pre>
+     *
+     * <code>optional string region = 12 [json_name = "region"];</code>
+     * @param value The region to set.
+     * @return This builder for chaining.
+     */
+    public Builder setRegion(
+        java.lang.String value) {
+      java.util.Objects.requireNonNull(value);
+      region_ = value;
+      bitField0_ |= 0x00000800;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+     * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+     * </pre>
+     *
+     * <code>optional string region = 12 [json_name = "region"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearRegion() {
+      region_ = getDefaultInstance().getRegion();
+      bitField0_ = (bitField0_ & ~0x00000800);
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+     * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+     * </pre>
+     *
+     * <code>optional string region = 12 [json_name = "region"];</code>
+     * @param value The bytes for region to set.
+     * @return This builder for chaining.
+     */
+    public Builder setRegionBytes(
+        com.google.protobuf.ByteString value) {
+      java.util.Objects.requireNonNull(value);
+      checkByteStringIsUtf8(value);
+      region_ = value;
+      bitField0_ |= 0x00000800;
       onChanged();
       return this;
     }

@@ -209,4 +209,36 @@ public interface ErrorDetailOrBuilder extends
    */
   com.google.protobuf.ByteString
       getFieldBytes();
+
+  /**
+   * <pre>
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * </pre>
+   *
+   * <code>optional string region = 12 [json_name = "region"];</code>
+   * @return Whether the region field is set.
+   */
+  boolean hasRegion();
+  /**
+   * <pre>
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * </pre>
+   *
+   * <code>optional string region = 12 [json_name = "region"];</code>
+   * @return The region.
+   */
+  java.lang.String getRegion();
+  /**
+   * <pre>
+   * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * </pre>
+   *
+   * <code>optional string region = 12 [json_name = "region"];</code>
+   * @return The bytes for region.
+   */
+  com.google.protobuf.ByteString
+      getRegionBytes();
 }

@@ -259,6 +259,44 @@ private static final long serialVersionUID = 0L;
     return alarms_.getByteString(index);
   }
 
+  public static final int REGION_STATUS_FIELD_NUMBER = 4;
+  private io.kindred.v1.RegionStatus regionStatus_;
+  /**
+   * <pre>
+   * The node's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+   * @return Whether the regionStatus field is set.
+   */
+  @java.lang.Override
+  public boolean hasRegionStatus() {
+    return ((bitField0_ & 0x00000002) != 0);
+  }
+  /**
+   * <pre>
+   * The node's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+   * @return The regionStatus.
+   */
+  @java.lang.Override
+  public io.kindred.v1.RegionStatus getRegionStatus() {
+    return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+  }
+  /**
+   * <pre>
+   * The node's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+   */
+  @java.lang.Override
+  public io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder() {
+    return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -285,6 +323,9 @@ private static final long serialVersionUID = 0L;
     for (int i = 0; i < alarms_.size(); i++) {
       com.google.protobuf.GeneratedMessage.writeString(output, 3, alarms_.getRaw(i));
     }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      output.writeMessage(4, getRegionStatus());
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -310,6 +351,10 @@ private static final long serialVersionUID = 0L;
       }
       size += dataSize;
       size += 1 * getAlarmsList().size();
+    }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeMessageSize(4, getRegionStatus());
     }
     return size;
   }
@@ -344,6 +389,11 @@ private static final long serialVersionUID = 0L;
         other.internalGetGauges())) return false;
     if (!getAlarmsList()
         .equals(other.getAlarmsList())) return false;
+    if (hasRegionStatus() != other.hasRegionStatus()) return false;
+    if (hasRegionStatus()) {
+      if (!getRegionStatus()
+          .equals(other.getRegionStatus())) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -366,6 +416,10 @@ private static final long serialVersionUID = 0L;
     if (getAlarmsCount() > 0) {
       hash = (37 * hash) + ALARMS_FIELD_NUMBER;
       hash = (53 * hash) + getAlarmsList().hashCode();
+    }
+    if (hasRegionStatus()) {
+      hash = (37 * hash) + REGION_STATUS_FIELD_NUMBER;
+      hash = (53 * hash) + getRegionStatus().hashCode();
     }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
@@ -524,6 +578,7 @@ private static final long serialVersionUID = 0L;
       if (com.google.protobuf.GeneratedMessage
               .alwaysUseFieldBuilders) {
         internalGetNodeFieldBuilder();
+        internalGetRegionStatusFieldBuilder();
       }
     }
     @java.lang.Override
@@ -538,6 +593,11 @@ private static final long serialVersionUID = 0L;
       internalGetMutableGauges().clear();
       alarms_ =
           com.google.protobuf.LazyStringArrayList.emptyList();
+      regionStatus_ = null;
+      if (regionStatusBuilder_ != null) {
+        regionStatusBuilder_.dispose();
+        regionStatusBuilder_ = null;
+      }
       return this;
     }
 
@@ -586,6 +646,12 @@ private static final long serialVersionUID = 0L;
         alarms_.makeImmutable();
         result.alarms_ = alarms_;
       }
+      if (((from_bitField0_ & 0x00000008) != 0)) {
+        result.regionStatus_ = regionStatusBuilder_ == null
+            ? regionStatus_
+            : regionStatusBuilder_.build();
+        to_bitField0_ |= 0x00000002;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -616,6 +682,9 @@ private static final long serialVersionUID = 0L;
           alarms_.addAll(other.alarms_);
         }
         onChanged();
+      }
+      if (other.hasRegionStatus()) {
+        mergeRegionStatus(other.getRegionStatus());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -662,6 +731,13 @@ private static final long serialVersionUID = 0L;
               alarms_.add(input.readStringRequireUtf8());
               break;
             } // case 26
+            case 34: {
+              input.readMessage(
+                  internalGetRegionStatusFieldBuilder().getBuilder(),
+                  extensionRegistry);
+              bitField0_ |= 0x00000008;
+              break;
+            } // case 34
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1148,6 +1224,161 @@ private static final long serialVersionUID = 0L;
       bitField0_ |= 0x00000004;
       onChanged();
       return this;
+    }
+
+    private io.kindred.v1.RegionStatus regionStatus_;
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder> regionStatusBuilder_;
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     * @return Whether the regionStatus field is set.
+     */
+    public boolean hasRegionStatus() {
+      return ((bitField0_ & 0x00000008) != 0);
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     * @return The regionStatus.
+     */
+    public io.kindred.v1.RegionStatus getRegionStatus() {
+      if (regionStatusBuilder_ == null) {
+        return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+      } else {
+        return regionStatusBuilder_.getMessage();
+      }
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    public Builder setRegionStatus(io.kindred.v1.RegionStatus value) {
+      if (regionStatusBuilder_ == null) {
+        java.util.Objects.requireNonNull(value);
+        regionStatus_ = value;
+      } else {
+        regionStatusBuilder_.setMessage(value);
+      }
+      bitField0_ |= 0x00000008;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    public Builder setRegionStatus(
+        io.kindred.v1.RegionStatus.Builder builderForValue) {
+      if (regionStatusBuilder_ == null) {
+        regionStatus_ = builderForValue.build();
+      } else {
+        regionStatusBuilder_.setMessage(builderForValue.build());
+      }
+      bitField0_ |= 0x00000008;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    public Builder mergeRegionStatus(io.kindred.v1.RegionStatus value) {
+      if (regionStatusBuilder_ == null) {
+        if (((bitField0_ & 0x00000008) != 0) &&
+          regionStatus_ != null &&
+          regionStatus_ != io.kindred.v1.RegionStatus.getDefaultInstance()) {
+          getRegionStatusBuilder().mergeFrom(value);
+        } else {
+          regionStatus_ = value;
+        }
+      } else {
+        regionStatusBuilder_.mergeFrom(value);
+      }
+      if (regionStatus_ != null) {
+        bitField0_ |= 0x00000008;
+        onChanged();
+      }
+      return this;
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    public Builder clearRegionStatus() {
+      bitField0_ = (bitField0_ & ~0x00000008);
+      regionStatus_ = null;
+      if (regionStatusBuilder_ != null) {
+        regionStatusBuilder_.dispose();
+        regionStatusBuilder_ = null;
+      }
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    public io.kindred.v1.RegionStatus.Builder getRegionStatusBuilder() {
+      bitField0_ |= 0x00000008;
+      onChanged();
+      return internalGetRegionStatusFieldBuilder().getBuilder();
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    public io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder() {
+      if (regionStatusBuilder_ != null) {
+        return regionStatusBuilder_.getMessageOrBuilder();
+      } else {
+        return regionStatus_ == null ?
+            io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+      }
+    }
+    /**
+     * <pre>
+     * The node's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+     */
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder> 
+        internalGetRegionStatusFieldBuilder() {
+      if (regionStatusBuilder_ == null) {
+        regionStatusBuilder_ = new com.google.protobuf.SingleFieldBuilder<
+            io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder>(
+                getRegionStatus(),
+                getParentForChildren(),
+                isClean());
+        regionStatus_ = null;
+      }
+      return regionStatusBuilder_;
     }
 
     // @@protoc_insertion_point(builder_scope:kindred.v1.GetNodeStatusResponse)

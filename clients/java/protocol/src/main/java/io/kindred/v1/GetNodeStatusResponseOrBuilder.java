@@ -138,4 +138,31 @@ public interface GetNodeStatusResponseOrBuilder extends
    */
   com.google.protobuf.ByteString
       getAlarmsBytes(int index);
+
+  /**
+   * <pre>
+   * The node's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+   * @return Whether the regionStatus field is set.
+   */
+  boolean hasRegionStatus();
+  /**
+   * <pre>
+   * The node's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+   * @return The regionStatus.
+   */
+  io.kindred.v1.RegionStatus getRegionStatus();
+  /**
+   * <pre>
+   * The node's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 4 [json_name = "regionStatus"];</code>
+   */
+  io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder();
 }

@@ -53,6 +53,7 @@ private static final long serialVersionUID = 0L;
             io.kindred.v1.GetPlacementRequest.class, io.kindred.v1.GetPlacementRequest.Builder.class);
   }
 
+  private int bitField0_;
   public static final int BUCKET_FIELD_NUMBER = 1;
   @SuppressWarnings("serial")
   private volatile java.lang.Object bucket_ = "";
@@ -102,6 +103,37 @@ private static final long serialVersionUID = 0L;
     }
   }
 
+  public static final int ALL_REGIONS_FIELD_NUMBER = 2;
+  private boolean allRegions_ = false;
+  /**
+   * <pre>
+   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+   * bucket always covers all regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+   * @return Whether the allRegions field is set.
+   */
+  @java.lang.Override
+  public boolean hasAllRegions() {
+    return ((bitField0_ & 0x00000001) != 0);
+  }
+  /**
+   * <pre>
+   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+   * bucket always covers all regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+   * @return The allRegions.
+   */
+  @java.lang.Override
+  public boolean getAllRegions() {
+    return allRegions_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -119,12 +151,19 @@ private static final long serialVersionUID = 0L;
     if (!com.google.protobuf.GeneratedMessage.isStringEmpty(bucket_)) {
       com.google.protobuf.GeneratedMessage.writeString(output, 1, bucket_);
     }
+    if (((bitField0_ & 0x00000001) != 0)) {
+      output.writeBool(2, allRegions_);
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
     int size = 0;
     if (!com.google.protobuf.GeneratedMessage.isStringEmpty(bucket_)) {
       size += com.google.protobuf.GeneratedMessage.computeStringSize(1, bucket_);
+    }
+    if (((bitField0_ & 0x00000001) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeBoolSize(2, allRegions_);
     }
     return size;
   }
@@ -152,6 +191,11 @@ private static final long serialVersionUID = 0L;
 
     if (!getBucket()
         .equals(other.getBucket())) return false;
+    if (hasAllRegions() != other.hasAllRegions()) return false;
+    if (hasAllRegions()) {
+      if (getAllRegions()
+          != other.getAllRegions()) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -165,6 +209,11 @@ private static final long serialVersionUID = 0L;
     hash = (19 * hash) + getDescriptor().hashCode();
     hash = (37 * hash) + BUCKET_FIELD_NUMBER;
     hash = (53 * hash) + getBucket().hashCode();
+    if (hasAllRegions()) {
+      hash = (37 * hash) + ALL_REGIONS_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
+          getAllRegions());
+    }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -301,6 +350,7 @@ private static final long serialVersionUID = 0L;
       super.clear();
       bitField0_ = 0;
       bucket_ = "";
+      allRegions_ = false;
       return this;
     }
 
@@ -337,6 +387,12 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000001) != 0)) {
         result.bucket_ = bucket_;
       }
+      int to_bitField0_ = 0;
+      if (((from_bitField0_ & 0x00000002) != 0)) {
+        result.allRegions_ = allRegions_;
+        to_bitField0_ |= 0x00000001;
+      }
+      result.bitField0_ |= to_bitField0_;
     }
 
     @java.lang.Override
@@ -355,6 +411,9 @@ private static final long serialVersionUID = 0L;
         bucket_ = other.bucket_;
         bitField0_ |= 0x00000001;
         onChanged();
+      }
+      if (other.hasAllRegions()) {
+        setAllRegions(other.getAllRegions());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -385,6 +444,11 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000001;
               break;
             } // case 10
+            case 16: {
+              allRegions_ = input.readBool();
+              bitField0_ |= 0x00000002;
+              break;
+            } // case 16
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -495,6 +559,70 @@ private static final long serialVersionUID = 0L;
       checkByteStringIsUtf8(value);
       bucket_ = value;
       bitField0_ |= 0x00000001;
+      onChanged();
+      return this;
+    }
+
+    private boolean allRegions_ ;
+    /**
+     * <pre>
+     * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+     * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+     * bucket always covers all regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+     * @return Whether the allRegions field is set.
+     */
+    @java.lang.Override
+    public boolean hasAllRegions() {
+      return ((bitField0_ & 0x00000002) != 0);
+    }
+    /**
+     * <pre>
+     * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+     * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+     * bucket always covers all regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+     * @return The allRegions.
+     */
+    @java.lang.Override
+    public boolean getAllRegions() {
+      return allRegions_;
+    }
+    /**
+     * <pre>
+     * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+     * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+     * bucket always covers all regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+     * @param value The allRegions to set.
+     * @return This builder for chaining.
+     */
+    public Builder setAllRegions(boolean value) {
+
+      allRegions_ = value;
+      bitField0_ |= 0x00000002;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+     * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+     * bucket always covers all regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearAllRegions() {
+      bitField0_ = (bitField0_ & ~0x00000002);
+      allRegions_ = false;
       onChanged();
       return this;
     }

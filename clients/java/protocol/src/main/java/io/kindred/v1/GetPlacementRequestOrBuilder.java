@@ -31,4 +31,27 @@ public interface GetPlacementRequestOrBuilder extends
    */
   com.google.protobuf.ByteString
       getBucketBytes();
+
+  /**
+   * <pre>
+   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+   * bucket always covers all regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+   * @return Whether the allRegions field is set.
+   */
+  boolean hasAllRegions();
+  /**
+   * <pre>
+   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+   * bucket always covers all regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool all_regions = 2 [json_name = "allRegions"];</code>
+   * @return The allRegions.
+   */
+  boolean getAllRegions();
 }

@@ -76,7 +76,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-   * node.
+   * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -98,7 +98,7 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-   * node.
+   * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -139,7 +139,7 @@ private static final long serialVersionUID = 0L;
   private int replication_ = 0;
   /**
    * <pre>
-   * The replication factor (N), at least 1.
+   * The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
    * </pre>
    *
    * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -155,7 +155,7 @@ private static final long serialVersionUID = 0L;
   private java.util.List<io.kindred.v1.PlacementNode> nodes_;
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -166,7 +166,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -178,7 +178,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -189,7 +189,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -200,7 +200,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -811,7 +811,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-     * node.
+     * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -832,7 +832,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-     * node.
+     * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -854,7 +854,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-     * node.
+     * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -872,7 +872,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-     * node.
+     * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -887,7 +887,7 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-     * node.
+     * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
      * </pre>
      *
      * <code>string hash = 2 [json_name = "hash"];</code>
@@ -954,7 +954,7 @@ private static final long serialVersionUID = 0L;
     private int replication_ ;
     /**
      * <pre>
-     * The replication factor (N), at least 1.
+     * The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
      * </pre>
      *
      * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -966,7 +966,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replication factor (N), at least 1.
+     * The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
      * </pre>
      *
      * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -982,7 +982,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The replication factor (N), at least 1.
+     * The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
      * </pre>
      *
      * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -1009,7 +1009,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1023,7 +1023,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1037,7 +1037,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1051,7 +1051,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1070,7 +1070,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1088,7 +1088,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1106,7 +1106,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1125,7 +1125,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1143,7 +1143,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1161,7 +1161,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1180,7 +1180,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1197,7 +1197,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1214,7 +1214,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1225,7 +1225,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1239,7 +1239,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1254,7 +1254,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1265,7 +1265,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -1277,7 +1277,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * All nodes, sorted by ID.
+     * All nodes in the regions that the table covers, sorted by ID.
      * </pre>
      *
      * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>

@@ -23,7 +23,7 @@ public interface GetPlacementResponseOrBuilder extends
   /**
    * <pre>
    * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-   * node.
+   * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -33,7 +33,7 @@ public interface GetPlacementResponseOrBuilder extends
   /**
    * <pre>
    * The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-   * node.
+   * node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
    * </pre>
    *
    * <code>string hash = 2 [json_name = "hash"];</code>
@@ -55,7 +55,7 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * The replication factor (N), at least 1.
+   * The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
    * </pre>
    *
    * <code>uint32 replication = 4 [json_name = "replication"];</code>
@@ -65,7 +65,7 @@ public interface GetPlacementResponseOrBuilder extends
 
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -74,7 +74,7 @@ public interface GetPlacementResponseOrBuilder extends
       getNodesList();
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -82,7 +82,7 @@ public interface GetPlacementResponseOrBuilder extends
   io.kindred.v1.PlacementNode getNodes(int index);
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -90,7 +90,7 @@ public interface GetPlacementResponseOrBuilder extends
   int getNodesCount();
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>
@@ -99,7 +99,7 @@ public interface GetPlacementResponseOrBuilder extends
       getNodesOrBuilderList();
   /**
    * <pre>
-   * All nodes, sorted by ID.
+   * All nodes in the regions that the table covers, sorted by ID.
    * </pre>
    *
    * <code>repeated .kindred.v1.PlacementNode nodes = 5 [json_name = "nodes"];</code>

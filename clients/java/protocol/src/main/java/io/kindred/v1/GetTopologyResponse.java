@@ -91,6 +91,47 @@ private static final long serialVersionUID = 0L;
     return topology_ == null ? io.kindred.v1.Topology.getDefaultInstance() : topology_;
   }
 
+  public static final int REGION_STATUS_FIELD_NUMBER = 2;
+  private io.kindred.v1.RegionStatus regionStatus_;
+  /**
+   * <pre>
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+   * @return Whether the regionStatus field is set.
+   */
+  @java.lang.Override
+  public boolean hasRegionStatus() {
+    return ((bitField0_ & 0x00000002) != 0);
+  }
+  /**
+   * <pre>
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+   * @return The regionStatus.
+   */
+  @java.lang.Override
+  public io.kindred.v1.RegionStatus getRegionStatus() {
+    return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+  }
+  /**
+   * <pre>
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+   */
+  @java.lang.Override
+  public io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder() {
+    return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -108,6 +149,9 @@ private static final long serialVersionUID = 0L;
     if (((bitField0_ & 0x00000001) != 0)) {
       output.writeMessage(1, getTopology());
     }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      output.writeMessage(2, getRegionStatus());
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -115,6 +159,10 @@ private static final long serialVersionUID = 0L;
     if (((bitField0_ & 0x00000001) != 0)) {
       size += com.google.protobuf.CodedOutputStream
         .computeMessageSize(1, getTopology());
+    }
+    if (((bitField0_ & 0x00000002) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeMessageSize(2, getRegionStatus());
     }
     return size;
   }
@@ -145,6 +193,11 @@ private static final long serialVersionUID = 0L;
       if (!getTopology()
           .equals(other.getTopology())) return false;
     }
+    if (hasRegionStatus() != other.hasRegionStatus()) return false;
+    if (hasRegionStatus()) {
+      if (!getRegionStatus()
+          .equals(other.getRegionStatus())) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -159,6 +212,10 @@ private static final long serialVersionUID = 0L;
     if (hasTopology()) {
       hash = (37 * hash) + TOPOLOGY_FIELD_NUMBER;
       hash = (53 * hash) + getTopology().hashCode();
+    }
+    if (hasRegionStatus()) {
+      hash = (37 * hash) + REGION_STATUS_FIELD_NUMBER;
+      hash = (53 * hash) + getRegionStatus().hashCode();
     }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
@@ -295,6 +352,7 @@ private static final long serialVersionUID = 0L;
       if (com.google.protobuf.GeneratedMessage
               .alwaysUseFieldBuilders) {
         internalGetTopologyFieldBuilder();
+        internalGetRegionStatusFieldBuilder();
       }
     }
     @java.lang.Override
@@ -305,6 +363,11 @@ private static final long serialVersionUID = 0L;
       if (topologyBuilder_ != null) {
         topologyBuilder_.dispose();
         topologyBuilder_ = null;
+      }
+      regionStatus_ = null;
+      if (regionStatusBuilder_ != null) {
+        regionStatusBuilder_.dispose();
+        regionStatusBuilder_ = null;
       }
       return this;
     }
@@ -346,6 +409,12 @@ private static final long serialVersionUID = 0L;
             : topologyBuilder_.build();
         to_bitField0_ |= 0x00000001;
       }
+      if (((from_bitField0_ & 0x00000002) != 0)) {
+        result.regionStatus_ = regionStatusBuilder_ == null
+            ? regionStatus_
+            : regionStatusBuilder_.build();
+        to_bitField0_ |= 0x00000002;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -363,6 +432,9 @@ private static final long serialVersionUID = 0L;
       if (other == io.kindred.v1.GetTopologyResponse.getDefaultInstance()) return this;
       if (other.hasTopology()) {
         mergeTopology(other.getTopology());
+      }
+      if (other.hasRegionStatus()) {
+        mergeRegionStatus(other.getRegionStatus());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -395,6 +467,13 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000001;
               break;
             } // case 10
+            case 18: {
+              input.readMessage(
+                  internalGetRegionStatusFieldBuilder().getBuilder(),
+                  extensionRegistry);
+              bitField0_ |= 0x00000002;
+              break;
+            } // case 18
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -565,6 +644,170 @@ private static final long serialVersionUID = 0L;
         topology_ = null;
       }
       return topologyBuilder_;
+    }
+
+    private io.kindred.v1.RegionStatus regionStatus_;
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder> regionStatusBuilder_;
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     * @return Whether the regionStatus field is set.
+     */
+    public boolean hasRegionStatus() {
+      return ((bitField0_ & 0x00000002) != 0);
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     * @return The regionStatus.
+     */
+    public io.kindred.v1.RegionStatus getRegionStatus() {
+      if (regionStatusBuilder_ == null) {
+        return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+      } else {
+        return regionStatusBuilder_.getMessage();
+      }
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    public Builder setRegionStatus(io.kindred.v1.RegionStatus value) {
+      if (regionStatusBuilder_ == null) {
+        java.util.Objects.requireNonNull(value);
+        regionStatus_ = value;
+      } else {
+        regionStatusBuilder_.setMessage(value);
+      }
+      bitField0_ |= 0x00000002;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    public Builder setRegionStatus(
+        io.kindred.v1.RegionStatus.Builder builderForValue) {
+      if (regionStatusBuilder_ == null) {
+        regionStatus_ = builderForValue.build();
+      } else {
+        regionStatusBuilder_.setMessage(builderForValue.build());
+      }
+      bitField0_ |= 0x00000002;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    public Builder mergeRegionStatus(io.kindred.v1.RegionStatus value) {
+      if (regionStatusBuilder_ == null) {
+        if (((bitField0_ & 0x00000002) != 0) &&
+          regionStatus_ != null &&
+          regionStatus_ != io.kindred.v1.RegionStatus.getDefaultInstance()) {
+          getRegionStatusBuilder().mergeFrom(value);
+        } else {
+          regionStatus_ = value;
+        }
+      } else {
+        regionStatusBuilder_.mergeFrom(value);
+      }
+      if (regionStatus_ != null) {
+        bitField0_ |= 0x00000002;
+        onChanged();
+      }
+      return this;
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    public Builder clearRegionStatus() {
+      bitField0_ = (bitField0_ & ~0x00000002);
+      regionStatus_ = null;
+      if (regionStatusBuilder_ != null) {
+        regionStatusBuilder_.dispose();
+        regionStatusBuilder_ = null;
+      }
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    public io.kindred.v1.RegionStatus.Builder getRegionStatusBuilder() {
+      bitField0_ |= 0x00000002;
+      onChanged();
+      return internalGetRegionStatusFieldBuilder().getBuilder();
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    public io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder() {
+      if (regionStatusBuilder_ != null) {
+        return regionStatusBuilder_.getMessageOrBuilder();
+      } else {
+        return regionStatus_ == null ?
+            io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+      }
+    }
+    /**
+     * <pre>
+     * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+     * constantly, so `WatchTopology` doesn't report it.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+     */
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder> 
+        internalGetRegionStatusFieldBuilder() {
+      if (regionStatusBuilder_ == null) {
+        regionStatusBuilder_ = new com.google.protobuf.SingleFieldBuilder<
+            io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder>(
+                getRegionStatus(),
+                getParentForChildren(),
+                isClean());
+        regionStatus_ = null;
+      }
+      return regionStatusBuilder_;
     }
 
     // @@protoc_insertion_point(builder_scope:kindred.v1.GetTopologyResponse)

@@ -36,4 +36,34 @@ public interface GetTopologyResponseOrBuilder extends
    * <code>.kindred.v1.Topology topology = 1 [json_name = "topology"];</code>
    */
   io.kindred.v1.TopologyOrBuilder getTopologyOrBuilder();
+
+  /**
+   * <pre>
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+   * @return Whether the regionStatus field is set.
+   */
+  boolean hasRegionStatus();
+  /**
+   * <pre>
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+   * @return The regionStatus.
+   */
+  io.kindred.v1.RegionStatus getRegionStatus();
+  /**
+   * <pre>
+   * The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+   * constantly, so `WatchTopology` doesn't report it.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 2 [json_name = "regionStatus"];</code>
+   */
+  io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder();
 }

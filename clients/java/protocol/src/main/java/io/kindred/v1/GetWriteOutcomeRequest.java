@@ -111,8 +111,9 @@ private static final long serialVersionUID = 0L;
   private io.kindred.v1.ReadOptions options_;
   /**
    * <pre>
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -124,8 +125,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -137,8 +139,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -734,8 +737,9 @@ private static final long serialVersionUID = 0L;
         io.kindred.v1.ReadOptions, io.kindred.v1.ReadOptions.Builder, io.kindred.v1.ReadOptionsOrBuilder> optionsBuilder_;
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -746,8 +750,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -762,8 +767,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -781,8 +787,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -800,8 +807,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -826,8 +834,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -844,8 +853,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -857,8 +867,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -873,8 +884,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-     * settings.
+     * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+     * queries only the local replicas, so use another level to find a write that went through another region. Default:
+     * the bucket's settings.
      * </pre>
      *
      * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>

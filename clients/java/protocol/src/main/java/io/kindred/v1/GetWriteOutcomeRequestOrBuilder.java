@@ -49,8 +49,9 @@ public interface GetWriteOutcomeRequestOrBuilder extends
 
   /**
    * <pre>
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -59,8 +60,9 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   boolean hasOptions();
   /**
    * <pre>
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>
@@ -69,8 +71,9 @@ public interface GetWriteOutcomeRequestOrBuilder extends
   io.kindred.v1.ReadOptions getOptions();
   /**
    * <pre>
-   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-   * settings.
+   * How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+   * queries only the local replicas, so use another level to find a write that went through another region. Default:
+   * the bucket's settings.
    * </pre>
    *
    * <code>.kindred.v1.ReadOptions options = 3 [json_name = "options"];</code>

@@ -311,7 +311,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object kind_ = "";
   /**
    * <pre>
-   * The kind of operation: `repair` or `delete`.
+   * The kind of operation: `repair`, `delete` or `barrier`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -332,7 +332,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The kind of operation: `repair` or `delete`.
+   * The kind of operation: `repair`, `delete` or `barrier`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -506,6 +506,10 @@ private static final long serialVersionUID = 0L;
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -534,6 +538,10 @@ private static final long serialVersionUID = 0L;
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -552,6 +560,10 @@ private static final long serialVersionUID = 0L;
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -575,6 +587,10 @@ private static final long serialVersionUID = 0L;
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -1529,7 +1545,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object kind_ = "";
     /**
      * <pre>
-     * The kind of operation: `repair` or `delete`.
+     * The kind of operation: `repair`, `delete` or `barrier`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1549,7 +1565,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The kind of operation: `repair` or `delete`.
+     * The kind of operation: `repair`, `delete` or `barrier`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1570,7 +1586,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The kind of operation: `repair` or `delete`.
+     * The kind of operation: `repair`, `delete` or `barrier`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1587,7 +1603,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The kind of operation: `repair` or `delete`.
+     * The kind of operation: `repair`, `delete` or `barrier`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -1601,7 +1617,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The kind of operation: `repair` or `delete`.
+     * The kind of operation: `repair`, `delete` or `barrier`.
      * </pre>
      *
      * <code>string kind = 2 [json_name = "kind"];</code>
@@ -2080,6 +2096,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2108,6 +2128,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2126,6 +2150,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2149,6 +2177,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2180,6 +2212,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2210,6 +2246,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -2234,6 +2274,10 @@ private static final long serialVersionUID = 0L;
      *
      * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
      * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+     *
+     * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+     * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+     * counts how often the barrier started over because the cluster map changed or a member restarted.
      * </pre>
      *
      * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>

@@ -32,7 +32,7 @@ public interface LongRunningOrBuilder extends
 
   /**
    * <pre>
-   * The kind of operation: `repair` or `delete`.
+   * The kind of operation: `repair`, `delete` or `barrier`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -41,7 +41,7 @@ public interface LongRunningOrBuilder extends
   java.lang.String getKind();
   /**
    * <pre>
-   * The kind of operation: `repair` or `delete`.
+   * The kind of operation: `repair`, `delete` or `barrier`.
    * </pre>
    *
    * <code>string kind = 2 [json_name = "kind"];</code>
@@ -143,6 +143,10 @@ public interface LongRunningOrBuilder extends
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -158,6 +162,10 @@ public interface LongRunningOrBuilder extends
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -180,6 +188,10 @@ public interface LongRunningOrBuilder extends
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -196,6 +208,10 @@ public interface LongRunningOrBuilder extends
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>
@@ -213,6 +229,10 @@ public interface LongRunningOrBuilder extends
    *
    * A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
    * changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+   *
+   * A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+   * A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+   * counts how often the barrier started over because the cluster map changed or a member restarted.
    * </pre>
    *
    * <code>map&lt;string, uint64&gt; counters = 7 [json_name = "counters"];</code>

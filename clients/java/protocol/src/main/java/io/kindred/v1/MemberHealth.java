@@ -633,6 +633,44 @@ private static final long serialVersionUID = 0L;
     return dataBytes_;
   }
 
+  public static final int REGION_STATUS_FIELD_NUMBER = 14;
+  private io.kindred.v1.RegionStatus regionStatus_;
+  /**
+   * <pre>
+   * The member's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+   * @return Whether the regionStatus field is set.
+   */
+  @java.lang.Override
+  public boolean hasRegionStatus() {
+    return ((bitField0_ & 0x00000020) != 0);
+  }
+  /**
+   * <pre>
+   * The member's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+   * @return The regionStatus.
+   */
+  @java.lang.Override
+  public io.kindred.v1.RegionStatus getRegionStatus() {
+    return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+  }
+  /**
+   * <pre>
+   * The member's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+   */
+  @java.lang.Override
+  public io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder() {
+    return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -688,6 +726,9 @@ private static final long serialVersionUID = 0L;
     }
     if (dataBytes_ != 0L) {
       output.writeUInt64(13, dataBytes_);
+    }
+    if (((bitField0_ & 0x00000020) != 0)) {
+      output.writeMessage(14, getRegionStatus());
     }
     getUnknownFields().writeTo(output);
   }
@@ -765,6 +806,10 @@ private static final long serialVersionUID = 0L;
       size += com.google.protobuf.CodedOutputStream
         .computeUInt64Size(13, dataBytes_);
     }
+    if (((bitField0_ & 0x00000020) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeMessageSize(14, getRegionStatus());
+    }
     return size;
   }
   @java.lang.Override
@@ -830,6 +875,11 @@ private static final long serialVersionUID = 0L;
         != other.getDiskFreeBytes()) return false;
     if (getDataBytes()
         != other.getDataBytes()) return false;
+    if (hasRegionStatus() != other.hasRegionStatus()) return false;
+    if (hasRegionStatus()) {
+      if (!getRegionStatus()
+          .equals(other.getRegionStatus())) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -888,6 +938,10 @@ private static final long serialVersionUID = 0L;
     hash = (37 * hash) + DATA_BYTES_FIELD_NUMBER;
     hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
         getDataBytes());
+    if (hasRegionStatus()) {
+      hash = (37 * hash) + REGION_STATUS_FIELD_NUMBER;
+      hash = (53 * hash) + getRegionStatus().hashCode();
+    }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -1052,6 +1106,7 @@ private static final long serialVersionUID = 0L;
         internalGetCountersFieldBuilder();
         internalGetLatencyFieldBuilder();
         internalGetHotSpotsFieldBuilder();
+        internalGetRegionStatusFieldBuilder();
       }
     }
     @java.lang.Override
@@ -1109,6 +1164,11 @@ private static final long serialVersionUID = 0L;
       diskTotalBytes_ = 0L;
       diskFreeBytes_ = 0L;
       dataBytes_ = 0L;
+      regionStatus_ = null;
+      if (regionStatusBuilder_ != null) {
+        regionStatusBuilder_.dispose();
+        regionStatusBuilder_ = null;
+      }
       return this;
     }
 
@@ -1219,6 +1279,12 @@ private static final long serialVersionUID = 0L;
       }
       if (((from_bitField0_ & 0x00001000) != 0)) {
         result.dataBytes_ = dataBytes_;
+      }
+      if (((from_bitField0_ & 0x00002000) != 0)) {
+        result.regionStatus_ = regionStatusBuilder_ == null
+            ? regionStatus_
+            : regionStatusBuilder_.build();
+        to_bitField0_ |= 0x00000020;
       }
       result.bitField0_ |= to_bitField0_;
     }
@@ -1344,6 +1410,9 @@ private static final long serialVersionUID = 0L;
       }
       if (other.getDataBytes() != 0L) {
         setDataBytes(other.getDataBytes());
+      }
+      if (other.hasRegionStatus()) {
+        mergeRegionStatus(other.getRegionStatus());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -1472,6 +1541,13 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00001000;
               break;
             } // case 104
+            case 114: {
+              input.readMessage(
+                  internalGetRegionStatusFieldBuilder().getBuilder(),
+                  extensionRegistry);
+              bitField0_ |= 0x00002000;
+              break;
+            } // case 114
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -3575,6 +3651,161 @@ private static final long serialVersionUID = 0L;
       dataBytes_ = 0L;
       onChanged();
       return this;
+    }
+
+    private io.kindred.v1.RegionStatus regionStatus_;
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder> regionStatusBuilder_;
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     * @return Whether the regionStatus field is set.
+     */
+    public boolean hasRegionStatus() {
+      return ((bitField0_ & 0x00002000) != 0);
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     * @return The regionStatus.
+     */
+    public io.kindred.v1.RegionStatus getRegionStatus() {
+      if (regionStatusBuilder_ == null) {
+        return regionStatus_ == null ? io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+      } else {
+        return regionStatusBuilder_.getMessage();
+      }
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    public Builder setRegionStatus(io.kindred.v1.RegionStatus value) {
+      if (regionStatusBuilder_ == null) {
+        java.util.Objects.requireNonNull(value);
+        regionStatus_ = value;
+      } else {
+        regionStatusBuilder_.setMessage(value);
+      }
+      bitField0_ |= 0x00002000;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    public Builder setRegionStatus(
+        io.kindred.v1.RegionStatus.Builder builderForValue) {
+      if (regionStatusBuilder_ == null) {
+        regionStatus_ = builderForValue.build();
+      } else {
+        regionStatusBuilder_.setMessage(builderForValue.build());
+      }
+      bitField0_ |= 0x00002000;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    public Builder mergeRegionStatus(io.kindred.v1.RegionStatus value) {
+      if (regionStatusBuilder_ == null) {
+        if (((bitField0_ & 0x00002000) != 0) &&
+          regionStatus_ != null &&
+          regionStatus_ != io.kindred.v1.RegionStatus.getDefaultInstance()) {
+          getRegionStatusBuilder().mergeFrom(value);
+        } else {
+          regionStatus_ = value;
+        }
+      } else {
+        regionStatusBuilder_.mergeFrom(value);
+      }
+      if (regionStatus_ != null) {
+        bitField0_ |= 0x00002000;
+        onChanged();
+      }
+      return this;
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    public Builder clearRegionStatus() {
+      bitField0_ = (bitField0_ & ~0x00002000);
+      regionStatus_ = null;
+      if (regionStatusBuilder_ != null) {
+        regionStatusBuilder_.dispose();
+        regionStatusBuilder_ = null;
+      }
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    public io.kindred.v1.RegionStatus.Builder getRegionStatusBuilder() {
+      bitField0_ |= 0x00002000;
+      onChanged();
+      return internalGetRegionStatusFieldBuilder().getBuilder();
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    public io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder() {
+      if (regionStatusBuilder_ != null) {
+        return regionStatusBuilder_.getMessageOrBuilder();
+      } else {
+        return regionStatus_ == null ?
+            io.kindred.v1.RegionStatus.getDefaultInstance() : regionStatus_;
+      }
+    }
+    /**
+     * <pre>
+     * The member's region and replication lag. It is unset if the cluster has no regions.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+     */
+    private com.google.protobuf.SingleFieldBuilder<
+        io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder> 
+        internalGetRegionStatusFieldBuilder() {
+      if (regionStatusBuilder_ == null) {
+        regionStatusBuilder_ = new com.google.protobuf.SingleFieldBuilder<
+            io.kindred.v1.RegionStatus, io.kindred.v1.RegionStatus.Builder, io.kindred.v1.RegionStatusOrBuilder>(
+                getRegionStatus(),
+                getParentForChildren(),
+                isClean());
+        regionStatus_ = null;
+      }
+      return regionStatusBuilder_;
     }
 
     // @@protoc_insertion_point(builder_scope:kindred.v1.MemberHealth)

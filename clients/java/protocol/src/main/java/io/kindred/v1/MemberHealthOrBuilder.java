@@ -384,4 +384,31 @@ public interface MemberHealthOrBuilder extends
    * @return The dataBytes.
    */
   long getDataBytes();
+
+  /**
+   * <pre>
+   * The member's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+   * @return Whether the regionStatus field is set.
+   */
+  boolean hasRegionStatus();
+  /**
+   * <pre>
+   * The member's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+   * @return The regionStatus.
+   */
+  io.kindred.v1.RegionStatus getRegionStatus();
+  /**
+   * <pre>
+   * The member's region and replication lag. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.RegionStatus region_status = 14 [json_name = "regionStatus"];</code>
+   */
+  io.kindred.v1.RegionStatusOrBuilder getRegionStatusOrBuilder();
 }

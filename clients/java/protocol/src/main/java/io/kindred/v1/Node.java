@@ -162,7 +162,7 @@ private static final long serialVersionUID = 0L;
   private volatile java.lang.Object datacenter_ = "";
   /**
    * <pre>
-   * The data center of the node. It is empty if none is configured.
+   * The region of the node. It is empty if the cluster has no regions.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -183,7 +183,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * The data center of the node. It is empty if none is configured.
+   * The region of the node. It is empty if the cluster has no regions.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1578,7 +1578,7 @@ private static final long serialVersionUID = 0L;
     private java.lang.Object datacenter_ = "";
     /**
      * <pre>
-     * The data center of the node. It is empty if none is configured.
+     * The region of the node. It is empty if the cluster has no regions.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1598,7 +1598,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data center of the node. It is empty if none is configured.
+     * The region of the node. It is empty if the cluster has no regions.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1619,7 +1619,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data center of the node. It is empty if none is configured.
+     * The region of the node. It is empty if the cluster has no regions.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1636,7 +1636,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data center of the node. It is empty if none is configured.
+     * The region of the node. It is empty if the cluster has no regions.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -1650,7 +1650,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * The data center of the node. It is empty if none is configured.
+     * The region of the node. It is empty if the cluster has no regions.
      * </pre>
      *
      * <code>string datacenter = 3 [json_name = "datacenter"];</code>

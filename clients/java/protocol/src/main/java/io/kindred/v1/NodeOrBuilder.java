@@ -52,7 +52,7 @@ public interface NodeOrBuilder extends
 
   /**
    * <pre>
-   * The data center of the node. It is empty if none is configured.
+   * The region of the node. It is empty if the cluster has no regions.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>
@@ -61,7 +61,7 @@ public interface NodeOrBuilder extends
   java.lang.String getDatacenter();
   /**
    * <pre>
-   * The data center of the node. It is empty if none is configured.
+   * The region of the node. It is empty if the cluster has no regions.
    * </pre>
    *
    * <code>string datacenter = 3 [json_name = "datacenter"];</code>

@@ -47,6 +47,16 @@ public final class OperationProto extends com.google.protobuf.GeneratedFile {
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
       internal_static_kindred_v1_StartDeleteResponse_fieldAccessorTable;
   static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_StartBarrierRequest_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_StartBarrierRequest_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_StartBarrierResponse_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_StartBarrierResponse_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
     internal_static_kindred_v1_LongRunning_descriptor;
   static final 
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
@@ -106,70 +116,80 @@ public final class OperationProto extends com.google.protobuf.GeneratedFile {
   static {
     java.lang.String[] descriptorData = {
       "\n\032kindred/v1/operation.proto\022\nkindred.v1" +
-      "\032\037google/protobuf/timestamp.proto\032\026kindr" +
-      "ed/v1/types.proto\"v\n\022StartRepairRequest\022" +
-      "\026\n\006bucket\030\001 \001(\tR\006bucket\022\027\n\007dry_run\030\002 \001(\010" +
-      "R\006dryRun\022/\n\024bytes_per_second_max\030\003 \001(\004R\021" +
-      "bytesPerSecondMax\"L\n\023StartRepairResponse" +
-      "\0225\n\toperation\030\001 \001(\0132\027.kindred.v1.LongRun" +
-      "ningR\toperation\"\356\001\n\022StartDeleteRequest\022*" +
-      "\n\005range\030\001 \001(\0132\024.kindred.v1.KeyRangeR\005ran" +
-      "ge\022!\n\014whole_bucket\030\002 \001(\010R\013wholeBucket\022\027\n" +
-      "\007dry_run\030\003 \001(\010R\006dryRun\022-\n\023keys_per_secon" +
-      "d_max\030\004 \001(\rR\020keysPerSecondMax\022A\n\016written" +
-      "_before\030\005 \001(\0132\032.google.protobuf.Timestam" +
-      "pR\rwrittenBefore\"L\n\023StartDeleteResponse\022" +
-      "5\n\toperation\030\001 \001(\0132\027.kindred.v1.LongRunn" +
-      "ingR\toperation\"\364\004\n\013LongRunning\022\016\n\002id\030\001 \001" +
-      "(\tR\002id\022\022\n\004kind\030\002 \001(\tR\004kind\0223\n\005state\030\003 \001(" +
-      "\0162\035.kindred.v1.LongRunning.StateR\005state\022" +
-      "\032\n\010progress\030\004 \001(\001R\010progress\0229\n\nstarted_a" +
-      "t\030\005 \001(\0132\032.google.protobuf.TimestampR\tsta" +
-      "rtedAt\022;\n\013finished_at\030\006 \001(\0132\032.google.pro" +
-      "tobuf.TimestampR\nfinishedAt\022A\n\010counters\030" +
-      "\007 \003(\0132%.kindred.v1.LongRunning.CountersE" +
-      "ntryR\010counters\022,\n\005error\030\010 \001(\0132\026.kindred." +
-      "v1.ItemStatusR\005error\022\027\n\007node_id\030\t \001(\tR\006n" +
-      "odeId\022\026\n\006detail\030\n \001(\tR\006detail\022\027\n\007dry_run" +
-      "\030\013 \001(\010R\006dryRun\022\026\n\006bucket\030\014 \001(\tR\006bucket\032;" +
-      "\n\rCountersEntry\022\020\n\003key\030\001 \001(\tR\003key\022\024\n\005val" +
-      "ue\030\002 \001(\004R\005value:\0028\001\"h\n\005State\022\025\n\021STATE_UN" +
-      "SPECIFIED\020\000\022\021\n\rSTATE_RUNNING\020\001\022\016\n\nSTATE_" +
-      "DONE\020\002\022\020\n\014STATE_FAILED\020\003\022\023\n\017STATE_CANCEL" +
-      "LED\020\004\"%\n\023GetOperationRequest\022\016\n\002id\030\001 \001(\t" +
-      "R\002id\"M\n\024GetOperationResponse\0225\n\toperatio" +
+      "\032\036google/protobuf/duration.proto\032\037google" +
+      "/protobuf/timestamp.proto\032\026kindred/v1/ty" +
+      "pes.proto\"v\n\022StartRepairRequest\022\026\n\006bucke" +
+      "t\030\001 \001(\tR\006bucket\022\027\n\007dry_run\030\002 \001(\010R\006dryRun" +
+      "\022/\n\024bytes_per_second_max\030\003 \001(\004R\021bytesPer" +
+      "SecondMax\"L\n\023StartRepairResponse\0225\n\toper" +
+      "ation\030\001 \001(\0132\027.kindred.v1.LongRunningR\top" +
+      "eration\"\223\002\n\022StartDeleteRequest\022*\n\005range\030" +
+      "\001 \001(\0132\024.kindred.v1.KeyRangeR\005range\022!\n\014wh" +
+      "ole_bucket\030\002 \001(\010R\013wholeBucket\022\027\n\007dry_run" +
+      "\030\003 \001(\010R\006dryRun\022-\n\023keys_per_second_max\030\004 " +
+      "\001(\rR\020keysPerSecondMax\022A\n\016written_before\030" +
+      "\005 \001(\0132\032.google.protobuf.TimestampR\rwritt" +
+      "enBefore\022\031\n\005local\030\006 \001(\010H\000R\005local\210\001\001B\010\n\006_" +
+      "local\"L\n\023StartDeleteResponse\0225\n\toperatio" +
       "n\030\001 \001(\0132\027.kindred.v1.LongRunningR\toperat" +
-      "ion\":\n\025ListOperationsRequest\022!\n\014running_" +
-      "only\030\001 \001(\010R\013runningOnly\"Q\n\026ListOperation" +
-      "sResponse\0227\n\noperations\030\001 \003(\0132\027.kindred." +
-      "v1.LongRunningR\noperations\"(\n\026CancelOper" +
-      "ationRequest\022\016\n\002id\030\001 \001(\tR\002id\"P\n\027CancelOp" +
-      "erationResponse\0225\n\toperation\030\001 \001(\0132\027.kin" +
-      "dred.v1.LongRunningR\toperation\"\'\n\025WatchO" +
-      "perationRequest\022\016\n\002id\030\001 \001(\tR\002id\"O\n\026Watch" +
-      "OperationResponse\0225\n\toperation\030\001 \001(\0132\027.k" +
-      "indred.v1.LongRunningR\toperation2\225\004\n\020Ope" +
-      "rationService\022N\n\013StartRepair\022\036.kindred.v" +
-      "1.StartRepairRequest\032\037.kindred.v1.StartR" +
-      "epairResponse\022N\n\013StartDelete\022\036.kindred.v" +
-      "1.StartDeleteRequest\032\037.kindred.v1.StartD" +
-      "eleteResponse\022Q\n\014GetOperation\022\037.kindred." +
-      "v1.GetOperationRequest\032 .kindred.v1.GetO" +
-      "perationResponse\022W\n\016ListOperations\022!.kin" +
-      "dred.v1.ListOperationsRequest\032\".kindred." +
-      "v1.ListOperationsResponse\022Z\n\017CancelOpera" +
-      "tion\022\".kindred.v1.CancelOperationRequest" +
-      "\032#.kindred.v1.CancelOperationResponse\022Y\n" +
-      "\016WatchOperation\022!.kindred.v1.WatchOperat" +
-      "ionRequest\032\".kindred.v1.WatchOperationRe" +
-      "sponse0\001Bh\n\rio.kindred.v1B\016OperationProt" +
-      "oP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKindred\\V1\342\002\026Ki" +
-      "ndred\\V1\\GPBMetadata\352\002\013Kindred::V1b\006prot" +
-      "o3"
+      "ion\"\214\001\n\023StartBarrierRequest\022\026\n\006region\030\001 " +
+      "\001(\tR\006region\022(\n\020without_node_ids\030\002 \003(\tR\016w" +
+      "ithoutNodeIds\0223\n\007timeout\030\003 \001(\0132\031.google." +
+      "protobuf.DurationR\007timeout\"M\n\024StartBarri" +
+      "erResponse\0225\n\toperation\030\001 \001(\0132\027.kindred." +
+      "v1.LongRunningR\toperation\"\364\004\n\013LongRunnin" +
+      "g\022\016\n\002id\030\001 \001(\tR\002id\022\022\n\004kind\030\002 \001(\tR\004kind\0223\n" +
+      "\005state\030\003 \001(\0162\035.kindred.v1.LongRunning.St" +
+      "ateR\005state\022\032\n\010progress\030\004 \001(\001R\010progress\0229" +
+      "\n\nstarted_at\030\005 \001(\0132\032.google.protobuf.Tim" +
+      "estampR\tstartedAt\022;\n\013finished_at\030\006 \001(\0132\032" +
+      ".google.protobuf.TimestampR\nfinishedAt\022A" +
+      "\n\010counters\030\007 \003(\0132%.kindred.v1.LongRunnin" +
+      "g.CountersEntryR\010counters\022,\n\005error\030\010 \001(\013" +
+      "2\026.kindred.v1.ItemStatusR\005error\022\027\n\007node_" +
+      "id\030\t \001(\tR\006nodeId\022\026\n\006detail\030\n \001(\tR\006detail" +
+      "\022\027\n\007dry_run\030\013 \001(\010R\006dryRun\022\026\n\006bucket\030\014 \001(" +
+      "\tR\006bucket\032;\n\rCountersEntry\022\020\n\003key\030\001 \001(\tR" +
+      "\003key\022\024\n\005value\030\002 \001(\004R\005value:\0028\001\"h\n\005State\022" +
+      "\025\n\021STATE_UNSPECIFIED\020\000\022\021\n\rSTATE_RUNNING\020" +
+      "\001\022\016\n\nSTATE_DONE\020\002\022\020\n\014STATE_FAILED\020\003\022\023\n\017S" +
+      "TATE_CANCELLED\020\004\"%\n\023GetOperationRequest\022" +
+      "\016\n\002id\030\001 \001(\tR\002id\"M\n\024GetOperationResponse\022" +
+      "5\n\toperation\030\001 \001(\0132\027.kindred.v1.LongRunn" +
+      "ingR\toperation\":\n\025ListOperationsRequest\022" +
+      "!\n\014running_only\030\001 \001(\010R\013runningOnly\"Q\n\026Li" +
+      "stOperationsResponse\0227\n\noperations\030\001 \003(\013" +
+      "2\027.kindred.v1.LongRunningR\noperations\"(\n" +
+      "\026CancelOperationRequest\022\016\n\002id\030\001 \001(\tR\002id\"" +
+      "P\n\027CancelOperationResponse\0225\n\toperation\030" +
+      "\001 \001(\0132\027.kindred.v1.LongRunningR\toperatio" +
+      "n\"\'\n\025WatchOperationRequest\022\016\n\002id\030\001 \001(\tR\002" +
+      "id\"O\n\026WatchOperationResponse\0225\n\toperatio" +
+      "n\030\001 \001(\0132\027.kindred.v1.LongRunningR\toperat" +
+      "ion2\350\004\n\020OperationService\022N\n\013StartRepair\022" +
+      "\036.kindred.v1.StartRepairRequest\032\037.kindre" +
+      "d.v1.StartRepairResponse\022N\n\013StartDelete\022" +
+      "\036.kindred.v1.StartDeleteRequest\032\037.kindre" +
+      "d.v1.StartDeleteResponse\022Q\n\014StartBarrier" +
+      "\022\037.kindred.v1.StartBarrierRequest\032 .kind" +
+      "red.v1.StartBarrierResponse\022Q\n\014GetOperat" +
+      "ion\022\037.kindred.v1.GetOperationRequest\032 .k" +
+      "indred.v1.GetOperationResponse\022W\n\016ListOp" +
+      "erations\022!.kindred.v1.ListOperationsRequ" +
+      "est\032\".kindred.v1.ListOperationsResponse\022" +
+      "Z\n\017CancelOperation\022\".kindred.v1.CancelOp" +
+      "erationRequest\032#.kindred.v1.CancelOperat" +
+      "ionResponse\022Y\n\016WatchOperation\022!.kindred." +
+      "v1.WatchOperationRequest\032\".kindred.v1.Wa" +
+      "tchOperationResponse0\001Bh\n\rio.kindred.v1B" +
+      "\016OperationProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nK" +
+      "indred\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013Kin" +
+      "dred::V1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
         new com.google.protobuf.Descriptors.FileDescriptor[] {
+          com.google.protobuf.DurationProto.getDescriptor(),
           com.google.protobuf.TimestampProto.getDescriptor(),
           io.kindred.v1.TypesProto.getDescriptor(),
         });
@@ -190,15 +210,27 @@ public final class OperationProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_StartDeleteRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_StartDeleteRequest_descriptor,
-        new java.lang.String[] { "Range", "WholeBucket", "DryRun", "KeysPerSecondMax", "WrittenBefore", });
+        new java.lang.String[] { "Range", "WholeBucket", "DryRun", "KeysPerSecondMax", "WrittenBefore", "Local", });
     internal_static_kindred_v1_StartDeleteResponse_descriptor =
       getDescriptor().getMessageType(3);
     internal_static_kindred_v1_StartDeleteResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_StartDeleteResponse_descriptor,
         new java.lang.String[] { "Operation", });
-    internal_static_kindred_v1_LongRunning_descriptor =
+    internal_static_kindred_v1_StartBarrierRequest_descriptor =
       getDescriptor().getMessageType(4);
+    internal_static_kindred_v1_StartBarrierRequest_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_StartBarrierRequest_descriptor,
+        new java.lang.String[] { "Region", "WithoutNodeIds", "Timeout", });
+    internal_static_kindred_v1_StartBarrierResponse_descriptor =
+      getDescriptor().getMessageType(5);
+    internal_static_kindred_v1_StartBarrierResponse_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_StartBarrierResponse_descriptor,
+        new java.lang.String[] { "Operation", });
+    internal_static_kindred_v1_LongRunning_descriptor =
+      getDescriptor().getMessageType(6);
     internal_static_kindred_v1_LongRunning_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_LongRunning_descriptor,
@@ -210,54 +242,55 @@ public final class OperationProto extends com.google.protobuf.GeneratedFile {
         internal_static_kindred_v1_LongRunning_CountersEntry_descriptor,
         new java.lang.String[] { "Key", "Value", });
     internal_static_kindred_v1_GetOperationRequest_descriptor =
-      getDescriptor().getMessageType(5);
+      getDescriptor().getMessageType(7);
     internal_static_kindred_v1_GetOperationRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetOperationRequest_descriptor,
         new java.lang.String[] { "Id", });
     internal_static_kindred_v1_GetOperationResponse_descriptor =
-      getDescriptor().getMessageType(6);
+      getDescriptor().getMessageType(8);
     internal_static_kindred_v1_GetOperationResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetOperationResponse_descriptor,
         new java.lang.String[] { "Operation", });
     internal_static_kindred_v1_ListOperationsRequest_descriptor =
-      getDescriptor().getMessageType(7);
+      getDescriptor().getMessageType(9);
     internal_static_kindred_v1_ListOperationsRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ListOperationsRequest_descriptor,
         new java.lang.String[] { "RunningOnly", });
     internal_static_kindred_v1_ListOperationsResponse_descriptor =
-      getDescriptor().getMessageType(8);
+      getDescriptor().getMessageType(10);
     internal_static_kindred_v1_ListOperationsResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ListOperationsResponse_descriptor,
         new java.lang.String[] { "Operations", });
     internal_static_kindred_v1_CancelOperationRequest_descriptor =
-      getDescriptor().getMessageType(9);
+      getDescriptor().getMessageType(11);
     internal_static_kindred_v1_CancelOperationRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_CancelOperationRequest_descriptor,
         new java.lang.String[] { "Id", });
     internal_static_kindred_v1_CancelOperationResponse_descriptor =
-      getDescriptor().getMessageType(10);
+      getDescriptor().getMessageType(12);
     internal_static_kindred_v1_CancelOperationResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_CancelOperationResponse_descriptor,
         new java.lang.String[] { "Operation", });
     internal_static_kindred_v1_WatchOperationRequest_descriptor =
-      getDescriptor().getMessageType(11);
+      getDescriptor().getMessageType(13);
     internal_static_kindred_v1_WatchOperationRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_WatchOperationRequest_descriptor,
         new java.lang.String[] { "Id", });
     internal_static_kindred_v1_WatchOperationResponse_descriptor =
-      getDescriptor().getMessageType(12);
+      getDescriptor().getMessageType(14);
     internal_static_kindred_v1_WatchOperationResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_WatchOperationResponse_descriptor,
         new java.lang.String[] { "Operation", });
     descriptor.resolveAllFeaturesImmutable();
+    com.google.protobuf.DurationProto.getDescriptor();
     com.google.protobuf.TimestampProto.getDescriptor();
     io.kindred.v1.TypesProto.getDescriptor();
   }

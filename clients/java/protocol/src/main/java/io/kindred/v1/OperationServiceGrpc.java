@@ -78,6 +78,37 @@ public final class OperationServiceGrpc {
     return getStartDeleteMethod;
   }
 
+  private static volatile io.grpc.MethodDescriptor<io.kindred.v1.StartBarrierRequest,
+      io.kindred.v1.StartBarrierResponse> getStartBarrierMethod;
+
+  @io.grpc.stub.annotations.RpcMethod(
+      fullMethodName = SERVICE_NAME + '/' + "StartBarrier",
+      requestType = io.kindred.v1.StartBarrierRequest.class,
+      responseType = io.kindred.v1.StartBarrierResponse.class,
+      methodType = io.grpc.MethodDescriptor.MethodType.UNARY)
+  public static io.grpc.MethodDescriptor<io.kindred.v1.StartBarrierRequest,
+      io.kindred.v1.StartBarrierResponse> getStartBarrierMethod() {
+    io.grpc.MethodDescriptor<io.kindred.v1.StartBarrierRequest, io.kindred.v1.StartBarrierResponse> getStartBarrierMethod;
+    if ((getStartBarrierMethod = OperationServiceGrpc.getStartBarrierMethod) == null) {
+      synchronized (OperationServiceGrpc.class) {
+        if ((getStartBarrierMethod = OperationServiceGrpc.getStartBarrierMethod) == null) {
+          OperationServiceGrpc.getStartBarrierMethod = getStartBarrierMethod =
+              io.grpc.MethodDescriptor.<io.kindred.v1.StartBarrierRequest, io.kindred.v1.StartBarrierResponse>newBuilder()
+              .setType(io.grpc.MethodDescriptor.MethodType.UNARY)
+              .setFullMethodName(generateFullMethodName(SERVICE_NAME, "StartBarrier"))
+              .setSampledToLocalTracing(true)
+              .setRequestMarshaller(io.grpc.protobuf.ProtoUtils.marshaller(
+                  io.kindred.v1.StartBarrierRequest.getDefaultInstance()))
+              .setResponseMarshaller(io.grpc.protobuf.ProtoUtils.marshaller(
+                  io.kindred.v1.StartBarrierResponse.getDefaultInstance()))
+              .setSchemaDescriptor(new OperationServiceMethodDescriptorSupplier("StartBarrier"))
+              .build();
+        }
+      }
+    }
+    return getStartBarrierMethod;
+  }
+
   private static volatile io.grpc.MethodDescriptor<io.kindred.v1.GetOperationRequest,
       io.kindred.v1.GetOperationResponse> getGetOperationMethod;
 
@@ -296,6 +327,19 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
+     * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+     * is unreachable, the operation fails, and its error names the member.
+     * </pre>
+     */
+    default void startBarrier(io.kindred.v1.StartBarrierRequest request,
+        io.grpc.stub.StreamObserver<io.kindred.v1.StartBarrierResponse> responseObserver) {
+      io.grpc.stub.ServerCalls.asyncUnimplementedUnaryCall(getStartBarrierMethod(), responseObserver);
+    }
+
+    /**
+     * <pre>
      * Returns one operation.
      * </pre>
      */
@@ -401,6 +445,20 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
+     * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+     * is unreachable, the operation fails, and its error names the member.
+     * </pre>
+     */
+    public void startBarrier(io.kindred.v1.StartBarrierRequest request,
+        io.grpc.stub.StreamObserver<io.kindred.v1.StartBarrierResponse> responseObserver) {
+      io.grpc.stub.ClientCalls.asyncUnaryCall(
+          getChannel().newCall(getStartBarrierMethod(), getCallOptions()), request, responseObserver);
+    }
+
+    /**
+     * <pre>
      * Returns one operation.
      * </pre>
      */
@@ -493,6 +551,19 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
+     * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+     * is unreachable, the operation fails, and its error names the member.
+     * </pre>
+     */
+    public io.kindred.v1.StartBarrierResponse startBarrier(io.kindred.v1.StartBarrierRequest request) throws io.grpc.StatusException {
+      return io.grpc.stub.ClientCalls.blockingV2UnaryCall(
+          getChannel(), getStartBarrierMethod(), getCallOptions(), request);
+    }
+
+    /**
+     * <pre>
      * Returns one operation.
      * </pre>
      */
@@ -579,6 +650,19 @@ public final class OperationServiceGrpc {
     public io.kindred.v1.StartDeleteResponse startDelete(io.kindred.v1.StartDeleteRequest request) {
       return io.grpc.stub.ClientCalls.blockingUnaryCall(
           getChannel(), getStartDeleteMethod(), getCallOptions(), request);
+    }
+
+    /**
+     * <pre>
+     * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+     * is unreachable, the operation fails, and its error names the member.
+     * </pre>
+     */
+    public io.kindred.v1.StartBarrierResponse startBarrier(io.kindred.v1.StartBarrierRequest request) {
+      return io.grpc.stub.ClientCalls.blockingUnaryCall(
+          getChannel(), getStartBarrierMethod(), getCallOptions(), request);
     }
 
     /**
@@ -674,6 +758,20 @@ public final class OperationServiceGrpc {
 
     /**
      * <pre>
+     * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+     * is unreachable, the operation fails, and its error names the member.
+     * </pre>
+     */
+    public com.google.common.util.concurrent.ListenableFuture<io.kindred.v1.StartBarrierResponse> startBarrier(
+        io.kindred.v1.StartBarrierRequest request) {
+      return io.grpc.stub.ClientCalls.futureUnaryCall(
+          getChannel().newCall(getStartBarrierMethod(), getCallOptions()), request);
+    }
+
+    /**
+     * <pre>
      * Returns one operation.
      * </pre>
      */
@@ -708,10 +806,11 @@ public final class OperationServiceGrpc {
 
   private static final int METHODID_START_REPAIR = 0;
   private static final int METHODID_START_DELETE = 1;
-  private static final int METHODID_GET_OPERATION = 2;
-  private static final int METHODID_LIST_OPERATIONS = 3;
-  private static final int METHODID_CANCEL_OPERATION = 4;
-  private static final int METHODID_WATCH_OPERATION = 5;
+  private static final int METHODID_START_BARRIER = 2;
+  private static final int METHODID_GET_OPERATION = 3;
+  private static final int METHODID_LIST_OPERATIONS = 4;
+  private static final int METHODID_CANCEL_OPERATION = 5;
+  private static final int METHODID_WATCH_OPERATION = 6;
 
   private static final class MethodHandlers<Req, Resp> implements
       io.grpc.stub.ServerCalls.UnaryMethod<Req, Resp>,
@@ -737,6 +836,10 @@ public final class OperationServiceGrpc {
         case METHODID_START_DELETE:
           serviceImpl.startDelete((io.kindred.v1.StartDeleteRequest) request,
               (io.grpc.stub.StreamObserver<io.kindred.v1.StartDeleteResponse>) responseObserver);
+          break;
+        case METHODID_START_BARRIER:
+          serviceImpl.startBarrier((io.kindred.v1.StartBarrierRequest) request,
+              (io.grpc.stub.StreamObserver<io.kindred.v1.StartBarrierResponse>) responseObserver);
           break;
         case METHODID_GET_OPERATION:
           serviceImpl.getOperation((io.kindred.v1.GetOperationRequest) request,
@@ -786,6 +889,13 @@ public final class OperationServiceGrpc {
               io.kindred.v1.StartDeleteRequest,
               io.kindred.v1.StartDeleteResponse>(
                 service, METHODID_START_DELETE)))
+        .addMethod(
+          getStartBarrierMethod(),
+          io.grpc.stub.ServerCalls.asyncUnaryCall(
+            new MethodHandlers<
+              io.kindred.v1.StartBarrierRequest,
+              io.kindred.v1.StartBarrierResponse>(
+                service, METHODID_START_BARRIER)))
         .addMethod(
           getGetOperationMethod(),
           io.grpc.stub.ServerCalls.asyncUnaryCall(
@@ -864,6 +974,7 @@ public final class OperationServiceGrpc {
               .setSchemaDescriptor(new OperationServiceFileDescriptorSupplier())
               .addMethod(getStartRepairMethod())
               .addMethod(getStartDeleteMethod())
+              .addMethod(getStartBarrierMethod())
               .addMethod(getGetOperationMethod())
               .addMethod(getListOperationsMethod())
               .addMethod(getCancelOperationMethod())

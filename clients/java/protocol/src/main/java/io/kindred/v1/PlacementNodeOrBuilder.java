@@ -49,4 +49,33 @@ public interface PlacementNodeOrBuilder extends
    */
   com.google.protobuf.ByteString
       getAddressBytes();
+
+  /**
+   * <pre>
+   * The node's region. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional string region = 3 [json_name = "region"];</code>
+   * @return Whether the region field is set.
+   */
+  boolean hasRegion();
+  /**
+   * <pre>
+   * The node's region. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional string region = 3 [json_name = "region"];</code>
+   * @return The region.
+   */
+  java.lang.String getRegion();
+  /**
+   * <pre>
+   * The node's region. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional string region = 3 [json_name = "region"];</code>
+   * @return The bytes for region.
+   */
+  com.google.protobuf.ByteString
+      getRegionBytes();
 }

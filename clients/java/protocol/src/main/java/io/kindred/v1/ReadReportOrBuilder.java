@@ -100,4 +100,36 @@ public interface ReadReportOrBuilder extends
    * @return The topologyEpoch.
    */
   long getTopologyEpoch();
+
+  /**
+   * <pre>
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   * </pre>
+   *
+   * <code>optional string region = 8 [json_name = "region"];</code>
+   * @return Whether the region field is set.
+   */
+  boolean hasRegion();
+  /**
+   * <pre>
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   * </pre>
+   *
+   * <code>optional string region = 8 [json_name = "region"];</code>
+   * @return The region.
+   */
+  java.lang.String getRegion();
+  /**
+   * <pre>
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   * </pre>
+   *
+   * <code>optional string region = 8 [json_name = "region"];</code>
+   * @return The bytes for region.
+   */
+  com.google.protobuf.ByteString
+      getRegionBytes();
 }

@@ -58,4 +58,33 @@ public interface ReplicaPlaceOrBuilder extends
    * @return The state.
    */
   io.kindred.v1.NodeState getState();
+
+  /**
+   * <pre>
+   * The node's region. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional string region = 4 [json_name = "region"];</code>
+   * @return Whether the region field is set.
+   */
+  boolean hasRegion();
+  /**
+   * <pre>
+   * The node's region. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional string region = 4 [json_name = "region"];</code>
+   * @return The region.
+   */
+  java.lang.String getRegion();
+  /**
+   * <pre>
+   * The node's region. It is unset if the cluster has no regions.
+   * </pre>
+   *
+   * <code>optional string region = 4 [json_name = "region"];</code>
+   * @return The bytes for region.
+   */
+  com.google.protobuf.ByteString
+      getRegionBytes();
 }

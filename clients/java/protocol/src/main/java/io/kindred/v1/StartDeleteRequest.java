@@ -181,6 +181,37 @@ private static final long serialVersionUID = 0L;
     return writtenBefore_ == null ? com.google.protobuf.Timestamp.getDefaultInstance() : writtenBefore_;
   }
 
+  public static final int LOCAL_FIELD_NUMBER = 6;
+  private boolean local_ = false;
+  /**
+   * <pre>
+   * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool local = 6 [json_name = "local"];</code>
+   * @return Whether the local field is set.
+   */
+  @java.lang.Override
+  public boolean hasLocal() {
+    return ((bitField0_ & 0x00000004) != 0);
+  }
+  /**
+   * <pre>
+   * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool local = 6 [json_name = "local"];</code>
+   * @return The local.
+   */
+  @java.lang.Override
+  public boolean getLocal() {
+    return local_;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -210,6 +241,9 @@ private static final long serialVersionUID = 0L;
     if (((bitField0_ & 0x00000002) != 0)) {
       output.writeMessage(5, getWrittenBefore());
     }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      output.writeBool(6, local_);
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -233,6 +267,10 @@ private static final long serialVersionUID = 0L;
     if (((bitField0_ & 0x00000002) != 0)) {
       size += com.google.protobuf.CodedOutputStream
         .computeMessageSize(5, getWrittenBefore());
+    }
+    if (((bitField0_ & 0x00000004) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeBoolSize(6, local_);
     }
     return size;
   }
@@ -274,6 +312,11 @@ private static final long serialVersionUID = 0L;
       if (!getWrittenBefore()
           .equals(other.getWrittenBefore())) return false;
     }
+    if (hasLocal() != other.hasLocal()) return false;
+    if (hasLocal()) {
+      if (getLocal()
+          != other.getLocal()) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -300,6 +343,11 @@ private static final long serialVersionUID = 0L;
     if (hasWrittenBefore()) {
       hash = (37 * hash) + WRITTEN_BEFORE_FIELD_NUMBER;
       hash = (53 * hash) + getWrittenBefore().hashCode();
+    }
+    if (hasLocal()) {
+      hash = (37 * hash) + LOCAL_FIELD_NUMBER;
+      hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
+          getLocal());
     }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
@@ -456,6 +504,7 @@ private static final long serialVersionUID = 0L;
         writtenBeforeBuilder_.dispose();
         writtenBeforeBuilder_ = null;
       }
+      local_ = false;
       return this;
     }
 
@@ -511,6 +560,10 @@ private static final long serialVersionUID = 0L;
             : writtenBeforeBuilder_.build();
         to_bitField0_ |= 0x00000002;
       }
+      if (((from_bitField0_ & 0x00000020) != 0)) {
+        result.local_ = local_;
+        to_bitField0_ |= 0x00000004;
+      }
       result.bitField0_ |= to_bitField0_;
     }
 
@@ -540,6 +593,9 @@ private static final long serialVersionUID = 0L;
       }
       if (other.hasWrittenBefore()) {
         mergeWrittenBefore(other.getWrittenBefore());
+      }
+      if (other.hasLocal()) {
+        setLocal(other.getLocal());
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -594,6 +650,11 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000010;
               break;
             } // case 42
+            case 48: {
+              local_ = input.readBool();
+              bitField0_ |= 0x00000020;
+              break;
+            } // case 48
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1072,6 +1133,70 @@ private static final long serialVersionUID = 0L;
         writtenBefore_ = null;
       }
       return writtenBeforeBuilder_;
+    }
+
+    private boolean local_ ;
+    /**
+     * <pre>
+     * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+     * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+     * linearizable bucket or in a cluster without regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool local = 6 [json_name = "local"];</code>
+     * @return Whether the local field is set.
+     */
+    @java.lang.Override
+    public boolean hasLocal() {
+      return ((bitField0_ & 0x00000020) != 0);
+    }
+    /**
+     * <pre>
+     * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+     * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+     * linearizable bucket or in a cluster without regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool local = 6 [json_name = "local"];</code>
+     * @return The local.
+     */
+    @java.lang.Override
+    public boolean getLocal() {
+      return local_;
+    }
+    /**
+     * <pre>
+     * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+     * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+     * linearizable bucket or in a cluster without regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool local = 6 [json_name = "local"];</code>
+     * @param value The local to set.
+     * @return This builder for chaining.
+     */
+    public Builder setLocal(boolean value) {
+
+      local_ = value;
+      bitField0_ |= 0x00000020;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+     * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+     * linearizable bucket or in a cluster without regions. Default: false.
+     * </pre>
+     *
+     * <code>optional bool local = 6 [json_name = "local"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearLocal() {
+      bitField0_ = (bitField0_ & ~0x00000020);
+      local_ = false;
+      onChanged();
+      return this;
     }
 
     // @@protoc_insertion_point(builder_scope:kindred.v1.StartDeleteRequest)

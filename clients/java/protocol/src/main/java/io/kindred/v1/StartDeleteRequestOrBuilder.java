@@ -100,4 +100,27 @@ public interface StartDeleteRequestOrBuilder extends
    * <code>.google.protobuf.Timestamp written_before = 5 [json_name = "writtenBefore"];</code>
    */
   com.google.protobuf.TimestampOrBuilder getWrittenBeforeOrBuilder();
+
+  /**
+   * <pre>
+   * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool local = 6 [json_name = "local"];</code>
+   * @return Whether the local field is set.
+   */
+  boolean hasLocal();
+  /**
+   * <pre>
+   * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
+   * </pre>
+   *
+   * <code>optional bool local = 6 [json_name = "local"];</code>
+   * @return The local.
+   */
+  boolean getLocal();
 }

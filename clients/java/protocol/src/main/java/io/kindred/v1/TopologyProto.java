@@ -47,6 +47,16 @@ public final class TopologyProto extends com.google.protobuf.GeneratedFile {
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
       internal_static_kindred_v1_GetTopologyResponse_fieldAccessorTable;
   static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_RegionStatus_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_RegionStatus_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
+    internal_static_kindred_v1_RegionLag_descriptor;
+  static final 
+    com.google.protobuf.GeneratedMessage.FieldAccessorTable
+      internal_static_kindred_v1_RegionLag_fieldAccessorTable;
+  static final com.google.protobuf.Descriptors.Descriptor
     internal_static_kindred_v1_WatchTopologyRequest_descriptor;
   static final 
     com.google.protobuf.GeneratedMessage.FieldAccessorTable
@@ -117,44 +127,54 @@ public final class TopologyProto extends com.google.protobuf.GeneratedFile {
       "och\022\022\n\004hash\030\003 \001(\tR\004hash\022&\n\005nodes\030\004 \003(\0132\020" +
       ".kindred.v1.NodeR\005nodesJ\004\010\005\020\006R\010changing\"" +
       ";\n\022GetTopologyRequest\022%\n\016include_tokens\030" +
-      "\001 \001(\010R\rincludeTokens\"G\n\023GetTopologyRespo" +
-      "nse\0220\n\010topology\030\001 \001(\0132\024.kindred.v1.Topol" +
-      "ogyR\010topology\"=\n\024WatchTopologyRequest\022%\n" +
-      "\016include_tokens\030\001 \001(\010R\rincludeTokens\"I\n\025" +
-      "WatchTopologyResponse\0220\n\010topology\030\001 \001(\0132" +
-      "\024.kindred.v1.TopologyR\010topology\"2\n\rLocat" +
-      "eRequest\022!\n\003key\030\001 \001(\0132\017.kindred.v1.KeyR\003" +
-      "key\"\203\001\n\016LocateResponse\022\024\n\005token\030\001 \001(\tR\005t" +
-      "oken\0224\n\010replicas\030\002 \003(\0132\030.kindred.v1.Repl" +
-      "icaPlaceR\010replicas\022%\n\016topology_epoch\030\003 \001" +
-      "(\004R\rtopologyEpoch\"h\n\014ReplicaPlace\022\027\n\007nod" +
-      "e_id\030\001 \001(\tR\006nodeId\022\022\n\004home\030\002 \001(\010R\004home\022+" +
-      "\n\005state\030\003 \001(\0162\025.kindred.v1.NodeStateR\005st" +
-      "ate\"-\n\023GetPlacementRequest\022\026\n\006bucket\030\001 \001" +
-      "(\tR\006bucket\"\341\001\n\024GetPlacementResponse\022%\n\016t" +
-      "opology_epoch\030\001 \001(\004R\rtopologyEpoch\022\022\n\004ha" +
-      "sh\030\002 \001(\tR\004hash\022%\n\016partition_bits\030\003 \001(\rR\r" +
-      "partitionBits\022 \n\013replication\030\004 \001(\rR\013repl" +
-      "ication\022/\n\005nodes\030\005 \003(\0132\031.kindred.v1.Plac" +
-      "ementNodeR\005nodes\022\024\n\005homes\030\006 \003(\rR\005homes\"9" +
-      "\n\rPlacementNode\022\016\n\002id\030\001 \001(\tR\002id\022\030\n\007addre" +
-      "ss\030\002 \001(\tR\007address*\264\001\n\tNodeState\022\032\n\026NODE_" +
-      "STATE_UNSPECIFIED\020\000\022\021\n\rNODE_STATE_UP\020\002\022\026" +
-      "\n\022NODE_STATE_SUSPECT\020\003\022\025\n\021NODE_STATE_FAI" +
-      "LED\020\004\"\004\010\001\020\001\"\004\010\005\020\005\"\004\010\006\020\006*\022NODE_STATE_JOIN" +
-      "ING*\022NODE_STATE_LEAVING*\017NODE_STATE_LEFT" +
-      "2\315\002\n\017TopologyService\022N\n\013GetTopology\022\036.ki" +
-      "ndred.v1.GetTopologyRequest\032\037.kindred.v1" +
-      ".GetTopologyResponse\022V\n\rWatchTopology\022 ." +
-      "kindred.v1.WatchTopologyRequest\032!.kindre" +
-      "d.v1.WatchTopologyResponse0\001\022?\n\006Locate\022\031" +
-      ".kindred.v1.LocateRequest\032\032.kindred.v1.L" +
-      "ocateResponse\022Q\n\014GetPlacement\022\037.kindred." +
-      "v1.GetPlacementRequest\032 .kindred.v1.GetP" +
-      "lacementResponseBg\n\rio.kindred.v1B\rTopol" +
-      "ogyProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKindred\\" +
-      "V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013Kindred::V" +
-      "1b\006proto3"
+      "\001 \001(\010R\rincludeTokens\"\235\001\n\023GetTopologyResp" +
+      "onse\0220\n\010topology\030\001 \001(\0132\024.kindred.v1.Topo" +
+      "logyR\010topology\022B\n\rregion_status\030\002 \001(\0132\030." +
+      "kindred.v1.RegionStatusH\000R\014regionStatus\210" +
+      "\001\001B\020\n\016_region_status\"g\n\014RegionStatus\022\026\n\006" +
+      "region\030\001 \001(\tR\006region\022)\n\004lags\030\002 \003(\0132\025.kin" +
+      "dred.v1.RegionLagR\004lags\022\024\n\005ready\030\003 \001(\010R\005" +
+      "ready\"Y\n\tRegionLag\022\037\n\013from_region\030\001 \001(\tR" +
+      "\nfromRegion\022+\n\003lag\030\002 \001(\0132\031.google.protob" +
+      "uf.DurationR\003lag\"=\n\024WatchTopologyRequest" +
+      "\022%\n\016include_tokens\030\001 \001(\010R\rincludeTokens\"" +
+      "I\n\025WatchTopologyResponse\0220\n\010topology\030\001 \001" +
+      "(\0132\024.kindred.v1.TopologyR\010topology\"2\n\rLo" +
+      "cateRequest\022!\n\003key\030\001 \001(\0132\017.kindred.v1.Ke" +
+      "yR\003key\"\203\001\n\016LocateResponse\022\024\n\005token\030\001 \001(\t" +
+      "R\005token\0224\n\010replicas\030\002 \003(\0132\030.kindred.v1.R" +
+      "eplicaPlaceR\010replicas\022%\n\016topology_epoch\030" +
+      "\003 \001(\004R\rtopologyEpoch\"\220\001\n\014ReplicaPlace\022\027\n" +
+      "\007node_id\030\001 \001(\tR\006nodeId\022\022\n\004home\030\002 \001(\010R\004ho" +
+      "me\022+\n\005state\030\003 \001(\0162\025.kindred.v1.NodeState" +
+      "R\005state\022\033\n\006region\030\004 \001(\tH\000R\006region\210\001\001B\t\n\007" +
+      "_region\"c\n\023GetPlacementRequest\022\026\n\006bucket" +
+      "\030\001 \001(\tR\006bucket\022$\n\013all_regions\030\002 \001(\010H\000R\na" +
+      "llRegions\210\001\001B\016\n\014_all_regions\"\341\001\n\024GetPlac" +
+      "ementResponse\022%\n\016topology_epoch\030\001 \001(\004R\rt" +
+      "opologyEpoch\022\022\n\004hash\030\002 \001(\tR\004hash\022%\n\016part" +
+      "ition_bits\030\003 \001(\rR\rpartitionBits\022 \n\013repli" +
+      "cation\030\004 \001(\rR\013replication\022/\n\005nodes\030\005 \003(\013" +
+      "2\031.kindred.v1.PlacementNodeR\005nodes\022\024\n\005ho" +
+      "mes\030\006 \003(\rR\005homes\"a\n\rPlacementNode\022\016\n\002id\030" +
+      "\001 \001(\tR\002id\022\030\n\007address\030\002 \001(\tR\007address\022\033\n\006r" +
+      "egion\030\003 \001(\tH\000R\006region\210\001\001B\t\n\007_region*\264\001\n\t" +
+      "NodeState\022\032\n\026NODE_STATE_UNSPECIFIED\020\000\022\021\n" +
+      "\rNODE_STATE_UP\020\002\022\026\n\022NODE_STATE_SUSPECT\020\003" +
+      "\022\025\n\021NODE_STATE_FAILED\020\004\"\004\010\001\020\001\"\004\010\005\020\005\"\004\010\006\020" +
+      "\006*\022NODE_STATE_JOINING*\022NODE_STATE_LEAVIN" +
+      "G*\017NODE_STATE_LEFT2\315\002\n\017TopologyService\022N" +
+      "\n\013GetTopology\022\036.kindred.v1.GetTopologyRe" +
+      "quest\032\037.kindred.v1.GetTopologyResponse\022V" +
+      "\n\rWatchTopology\022 .kindred.v1.WatchTopolo" +
+      "gyRequest\032!.kindred.v1.WatchTopologyResp" +
+      "onse0\001\022?\n\006Locate\022\031.kindred.v1.LocateRequ" +
+      "est\032\032.kindred.v1.LocateResponse\022Q\n\014GetPl" +
+      "acement\022\037.kindred.v1.GetPlacementRequest" +
+      "\032 .kindred.v1.GetPlacementResponseBg\n\rio" +
+      ".kindred.v1B\rTopologyProtoP\001\242\002\003KXX\252\002\nKin" +
+      "dred.V1\312\002\nKindred\\V1\342\002\026Kindred\\V1\\GPBMet" +
+      "adata\352\002\013Kindred::V1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -186,55 +206,67 @@ public final class TopologyProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_GetTopologyResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetTopologyResponse_descriptor,
-        new java.lang.String[] { "Topology", });
-    internal_static_kindred_v1_WatchTopologyRequest_descriptor =
+        new java.lang.String[] { "Topology", "RegionStatus", });
+    internal_static_kindred_v1_RegionStatus_descriptor =
       getDescriptor().getMessageType(4);
+    internal_static_kindred_v1_RegionStatus_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_RegionStatus_descriptor,
+        new java.lang.String[] { "Region", "Lags", "Ready", });
+    internal_static_kindred_v1_RegionLag_descriptor =
+      getDescriptor().getMessageType(5);
+    internal_static_kindred_v1_RegionLag_fieldAccessorTable = new
+      com.google.protobuf.GeneratedMessage.FieldAccessorTable(
+        internal_static_kindred_v1_RegionLag_descriptor,
+        new java.lang.String[] { "FromRegion", "Lag", });
+    internal_static_kindred_v1_WatchTopologyRequest_descriptor =
+      getDescriptor().getMessageType(6);
     internal_static_kindred_v1_WatchTopologyRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_WatchTopologyRequest_descriptor,
         new java.lang.String[] { "IncludeTokens", });
     internal_static_kindred_v1_WatchTopologyResponse_descriptor =
-      getDescriptor().getMessageType(5);
+      getDescriptor().getMessageType(7);
     internal_static_kindred_v1_WatchTopologyResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_WatchTopologyResponse_descriptor,
         new java.lang.String[] { "Topology", });
     internal_static_kindred_v1_LocateRequest_descriptor =
-      getDescriptor().getMessageType(6);
+      getDescriptor().getMessageType(8);
     internal_static_kindred_v1_LocateRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_LocateRequest_descriptor,
         new java.lang.String[] { "Key", });
     internal_static_kindred_v1_LocateResponse_descriptor =
-      getDescriptor().getMessageType(7);
+      getDescriptor().getMessageType(9);
     internal_static_kindred_v1_LocateResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_LocateResponse_descriptor,
         new java.lang.String[] { "Token", "Replicas", "TopologyEpoch", });
     internal_static_kindred_v1_ReplicaPlace_descriptor =
-      getDescriptor().getMessageType(8);
+      getDescriptor().getMessageType(10);
     internal_static_kindred_v1_ReplicaPlace_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ReplicaPlace_descriptor,
-        new java.lang.String[] { "NodeId", "Home", "State", });
+        new java.lang.String[] { "NodeId", "Home", "State", "Region", });
     internal_static_kindred_v1_GetPlacementRequest_descriptor =
-      getDescriptor().getMessageType(9);
+      getDescriptor().getMessageType(11);
     internal_static_kindred_v1_GetPlacementRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetPlacementRequest_descriptor,
-        new java.lang.String[] { "Bucket", });
+        new java.lang.String[] { "Bucket", "AllRegions", });
     internal_static_kindred_v1_GetPlacementResponse_descriptor =
-      getDescriptor().getMessageType(10);
+      getDescriptor().getMessageType(12);
     internal_static_kindred_v1_GetPlacementResponse_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_GetPlacementResponse_descriptor,
         new java.lang.String[] { "TopologyEpoch", "Hash", "PartitionBits", "Replication", "Nodes", "Homes", });
     internal_static_kindred_v1_PlacementNode_descriptor =
-      getDescriptor().getMessageType(11);
+      getDescriptor().getMessageType(13);
     internal_static_kindred_v1_PlacementNode_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_PlacementNode_descriptor,
-        new java.lang.String[] { "Id", "Address", });
+        new java.lang.String[] { "Id", "Address", "Region", });
     descriptor.resolveAllFeaturesImmutable();
     com.google.protobuf.DurationProto.getDescriptor();
     com.google.protobuf.TimestampProto.getDescriptor();

@@ -181,7 +181,7 @@ public final class TypesProto extends com.google.protobuf.GeneratedFile {
       " \001(\0162\026.kindred.v1.DurabilityR\ndurability" +
       "\022\035\n\nrequest_id\030\005 \001(\014R\trequestId\022\031\n\005retry" +
       "\030\007 \001(\010H\001R\005retry\210\001\001B\n\n\010strengthB\010\n\006_retry" +
-      "J\004\010\006\020\007R\010priority\"\263\002\n\nReadReport\0228\n\010achie" +
+      "J\004\010\006\020\007R\010priority\"\333\002\n\nReadReport\0228\n\010achie" +
       "ved\030\001 \001(\0162\034.kindred.v1.ConsistencyLevelR" +
       "\010achieved\022%\n\016replicas_asked\030\002 \001(\rR\rrepli" +
       "casAsked\022+\n\021replicas_answered\030\003 \001(\rR\020rep" +
@@ -189,13 +189,15 @@ public final class TypesProto extends com.google.protobuf.GeneratedFile {
       "replicasAgreed\022%\n\016repair_started\030\005 \001(\010R\r" +
       "repairStarted\022 \n\013coordinator\030\006 \001(\tR\013coor" +
       "dinator\022%\n\016topology_epoch\030\007 \001(\004R\rtopolog" +
-      "yEpoch\"\362\001\n\013WriteReport\0228\n\010achieved\030\001 \001(\016" +
+      "yEpoch\022\033\n\006region\030\010 \001(\tH\000R\006region\210\001\001B\t\n\007_" +
+      "region\"\232\002\n\013WriteReport\0228\n\010achieved\030\001 \001(\016" +
       "2\034.kindred.v1.ConsistencyLevelR\010achieved" +
       "\022\024\n\005acked\030\002 \001(\rR\005acked\022\026\n\006hinted\030\003 \001(\rR\006" +
       "hinted\022\026\n\006synced\030\004 \001(\rR\006synced\022\032\n\010replay" +
       "ed\030\005 \001(\010R\010replayed\022 \n\013coordinator\030\006 \001(\tR" +
       "\013coordinator\022%\n\016topology_epoch\030\007 \001(\004R\rto" +
-      "pologyEpoch\"\272\003\n\013ErrorDetail\022/\n\006reason\030\001 " +
+      "pologyEpoch\022\033\n\006region\030\010 \001(\tH\000R\006region\210\001\001" +
+      "B\t\n\007_region\"\342\003\n\013ErrorDetail\022/\n\006reason\030\001 " +
       "\001(\0162\027.kindred.v1.ErrorReasonR\006reason\022=\n\r" +
       "write_outcome\030\002 \001(\0162\030.kindred.v1.WriteOu" +
       "tcomeR\014writeOutcome\022\"\n\rsafe_to_retry\030\003 \001" +
@@ -206,7 +208,8 @@ public final class TypesProto extends com.google.protobuf.GeneratedFile {
       "lures\030\010 \003(\0132\032.kindred.v1.ReplicaFailureR" +
       "\010failures\022%\n\016topology_epoch\030\t \001(\004R\rtopol" +
       "ogyEpoch\022\030\n\007context\030\n \001(\014R\007context\022\024\n\005fi" +
-      "eld\030\013 \001(\tR\005field\"Z\n\016ReplicaFailure\022\027\n\007no" +
+      "eld\030\013 \001(\tR\005field\022\033\n\006region\030\014 \001(\tH\000R\006regi" +
+      "on\210\001\001B\t\n\007_region\"Z\n\016ReplicaFailure\022\027\n\007no" +
       "de_id\030\001 \001(\tR\006nodeId\022/\n\006reason\030\002 \001(\0162\027.ki" +
       "ndred.v1.ErrorReasonR\006reason\"k\n\nItemStat" +
       "us\022\022\n\004code\030\001 \001(\005R\004code\022\030\n\007message\030\002 \001(\tR" +
@@ -353,19 +356,19 @@ public final class TypesProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_ReadReport_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ReadReport_descriptor,
-        new java.lang.String[] { "Achieved", "ReplicasAsked", "ReplicasAnswered", "ReplicasAgreed", "RepairStarted", "Coordinator", "TopologyEpoch", });
+        new java.lang.String[] { "Achieved", "ReplicasAsked", "ReplicasAnswered", "ReplicasAgreed", "RepairStarted", "Coordinator", "TopologyEpoch", "Region", });
     internal_static_kindred_v1_WriteReport_descriptor =
       getDescriptor().getMessageType(12);
     internal_static_kindred_v1_WriteReport_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_WriteReport_descriptor,
-        new java.lang.String[] { "Achieved", "Acked", "Hinted", "Synced", "Replayed", "Coordinator", "TopologyEpoch", });
+        new java.lang.String[] { "Achieved", "Acked", "Hinted", "Synced", "Replayed", "Coordinator", "TopologyEpoch", "Region", });
     internal_static_kindred_v1_ErrorDetail_descriptor =
       getDescriptor().getMessageType(13);
     internal_static_kindred_v1_ErrorDetail_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_ErrorDetail_descriptor,
-        new java.lang.String[] { "Reason", "WriteOutcome", "SafeToRetry", "RetryAfter", "Required", "Alive", "Answered", "Failures", "TopologyEpoch", "Context", "Field", });
+        new java.lang.String[] { "Reason", "WriteOutcome", "SafeToRetry", "RetryAfter", "Required", "Alive", "Answered", "Failures", "TopologyEpoch", "Context", "Field", "Region", });
     internal_static_kindred_v1_ReplicaFailure_descriptor =
       getDescriptor().getMessageType(14);
     internal_static_kindred_v1_ReplicaFailure_fieldAccessorTable = new

@@ -52,26 +52,28 @@ public final class WatchProto extends com.google.protobuf.GeneratedFile {
     java.lang.String[] descriptorData = {
       "\n\026kindred/v1/watch.proto\022\nkindred.v1\032\037go" +
       "ogle/protobuf/timestamp.proto\032\023kindred/v" +
-      "1/kv.proto\032\026kindred/v1/types.proto\"\324\001\n\014W" +
+      "1/kv.proto\032\026kindred/v1/types.proto\"\251\002\n\014W" +
       "atchRequest\022#\n\003key\030\001 \001(\0132\017.kindred.v1.Ke" +
       "yH\000R\003key\022,\n\005range\030\002 \001(\0132\024.kindred.v1.Key" +
       "RangeH\000R\005range\022!\n\014resume_token\030\003 \001(\014R\013re" +
       "sumeToken\022\'\n\017include_current\030\004 \001(\010R\016incl" +
-      "udeCurrent\022\033\n\tomit_data\030\005 \001(\010R\010omitDataB" +
-      "\010\n\006target\"\320\001\n\rWatchResponse\022/\n\007changes\030\001" +
-      " \003(\0132\025.kindred.v1.KeyChangeR\007changes\022\020\n\003" +
-      "gap\030\002 \001(\010R\003gap\022\026\n\006synced\030\003 \001(\010R\006synced\022A" +
-      "\n\016complete_until\030\004 \001(\0132\032.google.protobuf" +
-      ".TimestampR\rcompleteUntil\022!\n\014resume_toke" +
-      "n\030\005 \001(\014R\013resumeToken\"y\n\tKeyChange\022!\n\003key" +
-      "\030\001 \001(\0132\017.kindred.v1.KeyR\003key\022-\n\005state\030\002 " +
-      "\001(\0132\027.kindred.v1.GetResponseR\005state\022\032\n\010r" +
-      "eplayed\030\003 \001(\010R\010replayed2N\n\014WatchService\022" +
-      ">\n\005Watch\022\030.kindred.v1.WatchRequest\032\031.kin" +
-      "dred.v1.WatchResponse0\001Bd\n\rio.kindred.v1" +
-      "B\nWatchProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002\nKind" +
-      "red\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013Kindre" +
-      "d::V1b\006proto3"
+      "udeCurrent\022\033\n\tomit_data\030\005 \001(\010R\010omitData\022" +
+      "C\n\013consistency\030\006 \001(\0162\034.kindred.v1.Consis" +
+      "tencyLevelH\001R\013consistency\210\001\001B\010\n\006targetB\016" +
+      "\n\014_consistency\"\320\001\n\rWatchResponse\022/\n\007chan" +
+      "ges\030\001 \003(\0132\025.kindred.v1.KeyChangeR\007change" +
+      "s\022\020\n\003gap\030\002 \001(\010R\003gap\022\026\n\006synced\030\003 \001(\010R\006syn" +
+      "ced\022A\n\016complete_until\030\004 \001(\0132\032.google.pro" +
+      "tobuf.TimestampR\rcompleteUntil\022!\n\014resume" +
+      "_token\030\005 \001(\014R\013resumeToken\"y\n\tKeyChange\022!" +
+      "\n\003key\030\001 \001(\0132\017.kindred.v1.KeyR\003key\022-\n\005sta" +
+      "te\030\002 \001(\0132\027.kindred.v1.GetResponseR\005state" +
+      "\022\032\n\010replayed\030\003 \001(\010R\010replayed2N\n\014WatchSer" +
+      "vice\022>\n\005Watch\022\030.kindred.v1.WatchRequest\032" +
+      "\031.kindred.v1.WatchResponse0\001Bd\n\rio.kindr" +
+      "ed.v1B\nWatchProtoP\001\242\002\003KXX\252\002\nKindred.V1\312\002" +
+      "\nKindred\\V1\342\002\026Kindred\\V1\\GPBMetadata\352\002\013K" +
+      "indred::V1b\006proto3"
     };
     descriptor = com.google.protobuf.Descriptors.FileDescriptor
       .internalBuildGeneratedFileFrom(descriptorData,
@@ -85,7 +87,7 @@ public final class WatchProto extends com.google.protobuf.GeneratedFile {
     internal_static_kindred_v1_WatchRequest_fieldAccessorTable = new
       com.google.protobuf.GeneratedMessage.FieldAccessorTable(
         internal_static_kindred_v1_WatchRequest_descriptor,
-        new java.lang.String[] { "Key", "Range", "ResumeToken", "IncludeCurrent", "OmitData", "Target", });
+        new java.lang.String[] { "Key", "Range", "ResumeToken", "IncludeCurrent", "OmitData", "Consistency", "Target", });
     internal_static_kindred_v1_WatchResponse_descriptor =
       getDescriptor().getMessageType(1);
     internal_static_kindred_v1_WatchResponse_fieldAccessorTable = new

@@ -33,6 +33,7 @@ private static final long serialVersionUID = 0L;
   }
   private WatchRequest() {
     resumeToken_ = com.google.protobuf.ByteString.EMPTY;
+    consistency_ = 0;
   }
 
   public static final com.google.protobuf.Descriptors.Descriptor
@@ -53,6 +54,7 @@ private static final long serialVersionUID = 0L;
             io.kindred.v1.WatchRequest.class, io.kindred.v1.WatchRequest.Builder.class);
   }
 
+  private int bitField0_;
   private int targetCase_ = 0;
   @SuppressWarnings("serial")
   private java.lang.Object target_;
@@ -232,6 +234,52 @@ private static final long serialVersionUID = 0L;
     return omitData_;
   }
 
+  public static final int CONSISTENCY_FIELD_NUMBER = 6;
+  private int consistency_ = 0;
+  /**
+   * <pre>
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+   * @return Whether the consistency field is set.
+   */
+  @java.lang.Override public boolean hasConsistency() {
+    return ((bitField0_ & 0x00000001) != 0);
+  }
+  /**
+   * <pre>
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+   * @return The enum numeric value on the wire for consistency.
+   */
+  @java.lang.Override public int getConsistencyValue() {
+    return consistency_;
+  }
+  /**
+   * <pre>
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+   * @return The consistency.
+   */
+  @java.lang.Override public io.kindred.v1.ConsistencyLevel getConsistency() {
+    io.kindred.v1.ConsistencyLevel result = io.kindred.v1.ConsistencyLevel.forNumber(consistency_);
+    return result == null ? io.kindred.v1.ConsistencyLevel.UNRECOGNIZED : result;
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -261,6 +309,9 @@ private static final long serialVersionUID = 0L;
     if (omitData_ != false) {
       output.writeBool(5, omitData_);
     }
+    if (((bitField0_ & 0x00000001) != 0)) {
+      output.writeEnum(6, consistency_);
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -284,6 +335,10 @@ private static final long serialVersionUID = 0L;
     if (omitData_ != false) {
       size += com.google.protobuf.CodedOutputStream
         .computeBoolSize(5, omitData_);
+    }
+    if (((bitField0_ & 0x00000001) != 0)) {
+      size += com.google.protobuf.CodedOutputStream
+        .computeEnumSize(6, consistency_);
     }
     return size;
   }
@@ -315,6 +370,10 @@ private static final long serialVersionUID = 0L;
         != other.getIncludeCurrent()) return false;
     if (getOmitData()
         != other.getOmitData()) return false;
+    if (hasConsistency() != other.hasConsistency()) return false;
+    if (hasConsistency()) {
+      if (consistency_ != other.consistency_) return false;
+    }
     if (!getTargetCase().equals(other.getTargetCase())) return false;
     switch (targetCase_) {
       case 1:
@@ -347,6 +406,10 @@ private static final long serialVersionUID = 0L;
     hash = (37 * hash) + OMIT_DATA_FIELD_NUMBER;
     hash = (53 * hash) + com.google.protobuf.Internal.hashBoolean(
         getOmitData());
+    if (hasConsistency()) {
+      hash = (37 * hash) + CONSISTENCY_FIELD_NUMBER;
+      hash = (53 * hash) + consistency_;
+    }
     switch (targetCase_) {
       case 1:
         hash = (37 * hash) + KEY_FIELD_NUMBER;
@@ -503,6 +566,7 @@ private static final long serialVersionUID = 0L;
       resumeToken_ = com.google.protobuf.ByteString.EMPTY;
       includeCurrent_ = false;
       omitData_ = false;
+      consistency_ = 0;
       targetCase_ = 0;
       target_ = null;
       return this;
@@ -548,6 +612,12 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000010) != 0)) {
         result.omitData_ = omitData_;
       }
+      int to_bitField0_ = 0;
+      if (((from_bitField0_ & 0x00000020) != 0)) {
+        result.consistency_ = consistency_;
+        to_bitField0_ |= 0x00000001;
+      }
+      result.bitField0_ |= to_bitField0_;
     }
 
     private void buildPartialOneofs(io.kindred.v1.WatchRequest result) {
@@ -583,6 +653,9 @@ private static final long serialVersionUID = 0L;
       }
       if (other.getOmitData() != false) {
         setOmitData(other.getOmitData());
+      }
+      if (other.hasConsistency()) {
+        setConsistencyValue(other.getConsistencyValue());
       }
       switch (other.getTargetCase()) {
         case KEY: {
@@ -650,6 +723,11 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000010;
               break;
             } // case 40
+            case 48: {
+              consistency_ = input.readEnum();
+              bitField0_ |= 0x00000020;
+              break;
+            } // case 48
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1180,6 +1258,107 @@ private static final long serialVersionUID = 0L;
     public Builder clearOmitData() {
       bitField0_ = (bitField0_ & ~0x00000010);
       omitData_ = false;
+      onChanged();
+      return this;
+    }
+
+    private int consistency_ = 0;
+    /**
+     * <pre>
+     * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+     * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+     * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+     * Default: `Bucket.default_read`.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+     * @return Whether the consistency field is set.
+     */
+    @java.lang.Override public boolean hasConsistency() {
+      return ((bitField0_ & 0x00000020) != 0);
+    }
+    /**
+     * <pre>
+     * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+     * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+     * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+     * Default: `Bucket.default_read`.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+     * @return The enum numeric value on the wire for consistency.
+     */
+    @java.lang.Override public int getConsistencyValue() {
+      return consistency_;
+    }
+    /**
+     * <pre>
+     * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+     * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+     * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+     * Default: `Bucket.default_read`.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+     * @param value The enum numeric value on the wire for consistency to set.
+     * @return This builder for chaining.
+     */
+    public Builder setConsistencyValue(int value) {
+      consistency_ = value;
+      bitField0_ |= 0x00000020;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+     * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+     * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+     * Default: `Bucket.default_read`.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+     * @return The consistency.
+     */
+    @java.lang.Override
+    public io.kindred.v1.ConsistencyLevel getConsistency() {
+      io.kindred.v1.ConsistencyLevel result = io.kindred.v1.ConsistencyLevel.forNumber(consistency_);
+      return result == null ? io.kindred.v1.ConsistencyLevel.UNRECOGNIZED : result;
+    }
+    /**
+     * <pre>
+     * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+     * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+     * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+     * Default: `Bucket.default_read`.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+     * @param value The consistency to set.
+     * @throws IllegalArgumentException if UNRECOGNIZED is provided.
+     * @return This builder for chaining.
+     */
+    public Builder setConsistency(io.kindred.v1.ConsistencyLevel value) {
+      java.util.Objects.requireNonNull(value);
+      bitField0_ |= 0x00000020;
+      consistency_ = value.getNumber();
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+     * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+     * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+     * Default: `Bucket.default_read`.
+     * </pre>
+     *
+     * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearConsistency() {
+      bitField0_ = (bitField0_ & ~0x00000020);
+      consistency_ = 0;
       onChanged();
       return this;
     }

@@ -100,5 +100,42 @@ public interface WatchRequestOrBuilder extends
    */
   boolean getOmitData();
 
+  /**
+   * <pre>
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+   * @return Whether the consistency field is set.
+   */
+  boolean hasConsistency();
+  /**
+   * <pre>
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+   * @return The enum numeric value on the wire for consistency.
+   */
+  int getConsistencyValue();
+  /**
+   * <pre>
+   * The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+   * `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+   * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+   * Default: `Bucket.default_read`.
+   * </pre>
+   *
+   * <code>optional .kindred.v1.ConsistencyLevel consistency = 6 [json_name = "consistency"];</code>
+   * @return The consistency.
+   */
+  io.kindred.v1.ConsistencyLevel getConsistency();
+
   io.kindred.v1.WatchRequest.TargetCase getTargetCase();
 }

@@ -144,8 +144,8 @@ private static final long serialVersionUID = 0L;
    * <pre>
    * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
    * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-   * reads or is delivered by the watch.
+   * that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+   * earlier write either appears in those reads or is delivered by the watch.
    * </pre>
    *
    * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1066,8 +1066,8 @@ private static final long serialVersionUID = 0L;
      * <pre>
      * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
      * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-     * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-     * reads or is delivered by the watch.
+     * that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+     * earlier write either appears in those reads or is delivered by the watch.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1081,8 +1081,8 @@ private static final long serialVersionUID = 0L;
      * <pre>
      * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
      * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-     * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-     * reads or is delivered by the watch.
+     * that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+     * earlier write either appears in those reads or is delivered by the watch.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>
@@ -1100,8 +1100,8 @@ private static final long serialVersionUID = 0L;
      * <pre>
      * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
      * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-     * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-     * reads or is delivered by the watch.
+     * that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+     * earlier write either appears in those reads or is delivered by the watch.
      * </pre>
      *
      * <code>bool synced = 3 [json_name = "synced"];</code>

@@ -75,8 +75,8 @@ public interface WatchResponseOrBuilder extends
    * <pre>
    * Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
    * you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-   * that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-   * reads or is delivered by the watch.
+   * that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+   * earlier write either appears in those reads or is delivered by the watch.
    * </pre>
    *
    * <code>bool synced = 3 [json_name = "synced"];</code>

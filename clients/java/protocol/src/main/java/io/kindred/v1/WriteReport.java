@@ -34,6 +34,7 @@ private static final long serialVersionUID = 0L;
   private WriteReport() {
     achieved_ = 0;
     coordinator_ = "";
+    region_ = "";
   }
 
   public static final com.google.protobuf.Descriptors.Descriptor
@@ -54,6 +55,7 @@ private static final long serialVersionUID = 0L;
             io.kindred.v1.WriteReport.class, io.kindred.v1.WriteReport.Builder.class);
   }
 
+  private int bitField0_;
   public static final int ACHIEVED_FIELD_NUMBER = 1;
   private int achieved_ = 0;
   /**
@@ -206,6 +208,68 @@ private static final long serialVersionUID = 0L;
     return topologyEpoch_;
   }
 
+  public static final int REGION_FIELD_NUMBER = 8;
+  @SuppressWarnings("serial")
+  private volatile java.lang.Object region_ = "";
+  /**
+   * <pre>
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   * </pre>
+   *
+   * <code>optional string region = 8 [json_name = "region"];</code>
+   * @return Whether the region field is set.
+   */
+  @java.lang.Override
+  public boolean hasRegion() {
+    return ((bitField0_ & 0x00000001) != 0);
+  }
+  /**
+   * <pre>
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   * </pre>
+   *
+   * <code>optional string region = 8 [json_name = "region"];</code>
+   * @return The region.
+   */
+  @java.lang.Override
+  public java.lang.String getRegion() {
+    java.lang.Object ref = region_;
+    if (ref instanceof java.lang.String) {
+      return (java.lang.String) ref;
+    } else {
+      com.google.protobuf.ByteString bs = 
+          (com.google.protobuf.ByteString) ref;
+      java.lang.String s = bs.toStringUtf8();
+      region_ = s;
+      return s;
+    }
+  }
+  /**
+   * <pre>
+   * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+   * cluster has no regions or the bucket is linearizable.
+   * </pre>
+   *
+   * <code>optional string region = 8 [json_name = "region"];</code>
+   * @return The bytes for region.
+   */
+  @java.lang.Override
+  public com.google.protobuf.ByteString
+      getRegionBytes() {
+    java.lang.Object ref = region_;
+    if (ref instanceof java.lang.String) {
+      com.google.protobuf.ByteString b = 
+          com.google.protobuf.ByteString.copyFromUtf8(
+              (java.lang.String) ref);
+      region_ = b;
+      return b;
+    } else {
+      return (com.google.protobuf.ByteString) ref;
+    }
+  }
+
   private byte memoizedIsInitialized = -1;
   @java.lang.Override
   public final boolean isInitialized() {
@@ -241,6 +305,9 @@ private static final long serialVersionUID = 0L;
     if (topologyEpoch_ != 0L) {
       output.writeUInt64(7, topologyEpoch_);
     }
+    if (((bitField0_ & 0x00000001) != 0)) {
+      com.google.protobuf.GeneratedMessage.writeString(output, 8, region_);
+    }
     getUnknownFields().writeTo(output);
   }
   private int computeSerializedSize_0() {
@@ -271,6 +338,9 @@ private static final long serialVersionUID = 0L;
     if (topologyEpoch_ != 0L) {
       size += com.google.protobuf.CodedOutputStream
         .computeUInt64Size(7, topologyEpoch_);
+    }
+    if (((bitField0_ & 0x00000001) != 0)) {
+      size += com.google.protobuf.GeneratedMessage.computeStringSize(8, region_);
     }
     return size;
   }
@@ -309,6 +379,11 @@ private static final long serialVersionUID = 0L;
         .equals(other.getCoordinator())) return false;
     if (getTopologyEpoch()
         != other.getTopologyEpoch()) return false;
+    if (hasRegion() != other.hasRegion()) return false;
+    if (hasRegion()) {
+      if (!getRegion()
+          .equals(other.getRegion())) return false;
+    }
     if (!getUnknownFields().equals(other.getUnknownFields())) return false;
     return true;
   }
@@ -336,6 +411,10 @@ private static final long serialVersionUID = 0L;
     hash = (37 * hash) + TOPOLOGY_EPOCH_FIELD_NUMBER;
     hash = (53 * hash) + com.google.protobuf.Internal.hashLong(
         getTopologyEpoch());
+    if (hasRegion()) {
+      hash = (37 * hash) + REGION_FIELD_NUMBER;
+      hash = (53 * hash) + getRegion().hashCode();
+    }
     hash = (29 * hash) + getUnknownFields().hashCode();
     memoizedHashCode = hash;
     return hash;
@@ -478,6 +557,7 @@ private static final long serialVersionUID = 0L;
       replayed_ = false;
       coordinator_ = "";
       topologyEpoch_ = 0L;
+      region_ = "";
       return this;
     }
 
@@ -532,6 +612,12 @@ private static final long serialVersionUID = 0L;
       if (((from_bitField0_ & 0x00000040) != 0)) {
         result.topologyEpoch_ = topologyEpoch_;
       }
+      int to_bitField0_ = 0;
+      if (((from_bitField0_ & 0x00000080) != 0)) {
+        result.region_ = region_;
+        to_bitField0_ |= 0x00000001;
+      }
+      result.bitField0_ |= to_bitField0_;
     }
 
     @java.lang.Override
@@ -568,6 +654,11 @@ private static final long serialVersionUID = 0L;
       }
       if (other.getTopologyEpoch() != 0L) {
         setTopologyEpoch(other.getTopologyEpoch());
+      }
+      if (other.hasRegion()) {
+        region_ = other.region_;
+        bitField0_ |= 0x00000080;
+        onChanged();
       }
       this.mergeUnknownFields(other.getUnknownFields());
       onChanged();
@@ -628,6 +719,11 @@ private static final long serialVersionUID = 0L;
               bitField0_ |= 0x00000040;
               break;
             } // case 56
+            case 66: {
+              region_ = input.readStringRequireUtf8();
+              bitField0_ |= 0x00000080;
+              break;
+            } // case 66
             default: {
               if (!super.parseUnknownField(input, extensionRegistry, tag)) {
                 done = true; // was an endgroup tag
@@ -1036,6 +1132,115 @@ private static final long serialVersionUID = 0L;
     public Builder clearTopologyEpoch() {
       bitField0_ = (bitField0_ & ~0x00000040);
       topologyEpoch_ = 0L;
+      onChanged();
+      return this;
+    }
+
+    private java.lang.Object region_ = "";
+    /**
+     * <pre>
+     * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+     * cluster has no regions or the bucket is linearizable.
+     * </pre>
+     *
+     * <code>optional string region = 8 [json_name = "region"];</code>
+     * @return Whether the region field is set.
+     */
+    public boolean hasRegion() {
+      return ((bitField0_ & 0x00000080) != 0);
+    }
+    /**
+     * <pre>
+     * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+     * cluster has no regions or the bucket is linearizable.
+     * </pre>
+     *
+     * <code>optional string region = 8 [json_name = "region"];</code>
+     * @return The region.
+     */
+    public java.lang.String getRegion() {
+      java.lang.Object ref = region_;
+      if (!(ref instanceof java.lang.String)) {
+        com.google.protobuf.ByteString bs =
+            (com.google.protobuf.ByteString) ref;
+        java.lang.String s = bs.toStringUtf8();
+        region_ = s;
+        return s;
+      } else {
+        return (java.lang.String) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+     * cluster has no regions or the bucket is linearizable.
+     * </pre>
+     *
+     * <code>optional string region = 8 [json_name = "region"];</code>
+     * @return The bytes for region.
+     */
+    public com.google.protobuf.ByteString
+        getRegionBytes() {
+      java.lang.Object ref = region_;
+      if (ref instanceof String) {
+        com.google.protobuf.ByteString b = 
+            com.google.protobuf.ByteString.copyFromUtf8(
+                (java.lang.String) ref);
+        region_ = b;
+        return b;
+      } else {
+        return (com.google.protobuf.ByteString) ref;
+      }
+    }
+    /**
+     * <pre>
+     * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+     * cluster has no regions or the bucket is linearizable.
+     * </pre>
+     *
+     * <code>optional string region = 8 [json_name = "region"];</code>
+     * @param value The region to set.
+     * @return This builder for chaining.
+     */
+    public Builder setRegion(
+        java.lang.String value) {
+      java.util.Objects.requireNonNull(value);
+      region_ = value;
+      bitField0_ |= 0x00000080;
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+     * cluster has no regions or the bucket is linearizable.
+     * </pre>
+     *
+     * <code>optional string region = 8 [json_name = "region"];</code>
+     * @return This builder for chaining.
+     */
+    public Builder clearRegion() {
+      region_ = getDefaultInstance().getRegion();
+      bitField0_ = (bitField0_ & ~0x00000080);
+      onChanged();
+      return this;
+    }
+    /**
+     * <pre>
+     * The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+     * cluster has no regions or the bucket is linearizable.
+     * </pre>
+     *
+     * <code>optional string region = 8 [json_name = "region"];</code>
+     * @param value The bytes for region to set.
+     * @return This builder for chaining.
+     */
+    public Builder setRegionBytes(
+        com.google.protobuf.ByteString value) {
+      java.util.Objects.requireNonNull(value);
+      checkByteStringIsUtf8(value);
+      region_ = value;
+      bitField0_ |= 0x00000080;
       onChanged();
       return this;
     }
