@@ -13,7 +13,7 @@ from google.protobuf import any_pb2
 from google.protobuf.message import Message
 from google.rpc.status_pb2 import Status
 
-from kindred.v1 import kv_pb2, kv_pb2_grpc, types_pb2, watch_pb2, watch_pb2_grpc
+from kindred.v1 import kv_pb2, kv_pb2_grpc, topology_pb2, types_pb2, watch_pb2, watch_pb2_grpc
 
 ABSENT = kv_pb2.GetResponse(state=kv_pb2.GetResponse.STATE_ABSENT, context=b"seen")
 STORED = kv_pb2.PutResponse(context=b"written", versions_held=1)
@@ -60,9 +60,22 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         """If set, the only access token that pipelines accept."""
         self.arrived = threading.Event()
         """Set when a call or a pipeline message arrives."""
+        self.region_status: topology_pb2.RegionStatus | None = None
         self._server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
         kv_pb2_grpc.add_KeyValueServiceServicer_to_server(self, self._server)
         watch_pb2_grpc.add_WatchServiceServicer_to_server(self, self._server)
+        get_topology: Any = grpc.unary_unary_rpc_method_handler(
+            lambda _request, _context: topology_pb2.GetTopologyResponse(
+                region_status=self.region_status
+            ).SerializeToString()
+        )
+        self._server.add_generic_rpc_handlers(
+            [
+                grpc.method_handlers_generic_handler(
+                    "kindred.v1.TopologyService", {"GetTopology": get_topology}
+                )
+            ]
+        )
         self.port = self._server.add_insecure_port(f"127.0.0.1:{port}")
         self.address = f"127.0.0.1:{self.port}"
         self._server.start()

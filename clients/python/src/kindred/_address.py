@@ -5,6 +5,7 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import Iterable
+from urllib.parse import parse_qs
 
 from kindred._checks import wrong_type
 from kindred.errors import InvalidRequestError
@@ -14,6 +15,19 @@ DEFAULT_PORT = 7400
 _ENDPOINT = re.compile(r"(?P<host>\[[0-9A-Fa-f:.]+(%[\w.-]+)?\]|[\w.-]+)(:(?P<port>[0-9]{1,5}))?")
 # gRPC resolves these targets itself. A host that happens to be named "dns" is followed only by a port.
 _GRPC_TARGET = re.compile(r"(dns|unix|unix-abstract|ipv4|ipv6):(?![0-9]+\s*(,|$))")
+
+
+_REGION_QUERY = re.compile(r"(.*://.*)\?((?:region|failover)=[\w.,-]+(?:&(?:region|failover)=[\w.,-]+)?)\s*")
+
+
+def cut_regions(given: object) -> tuple[object, str | None, list[str]]:
+    """Removes a URL's query if it sets only the region and the failover list, and returns those too."""
+    text = given[0] if isinstance(given, list | tuple) and len(given) == 1 else given
+    match = _REGION_QUERY.fullmatch(text) if isinstance(text, str) else None
+    if match is None:
+        return given, None, []
+    query = {name: ",".join(values) for name, values in parse_qs(match[2]).items()}
+    return match[1], query.get("region"), query["failover"].split(",") if "failover" in query else []
 
 
 def parse_endpoints(given: object) -> tuple[list[str], bool]:
@@ -40,7 +54,10 @@ def _parse(text: object) -> tuple[list[str], bool]:
     scheme, is_url, hosts = text.partition("://")
     hosts = hosts.removesuffix("/") if is_url else text
     if re.search("[/?#]", hosts):
-        raise InvalidRequestError("a URL can't have a path or a query; use kindred://host:port,host:port")
+        raise InvalidRequestError(
+            "a URL can't have a path or a query, except ?region=eu&failover=us; "
+            "use kindred://host:port,host:port"
+        )
     if is_url and scheme.lower() not in ("kindred", "kindreds"):
         raise InvalidRequestError(f"unknown URL scheme {scheme!r}; use kindred://, or kindreds:// for TLS")
     addresses = [_address(each.strip(), DEFAULT_PORT if is_url else 0) for each in hosts.split(",")]

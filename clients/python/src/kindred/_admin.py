@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import itertools
 import sys
+from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
 
@@ -44,6 +45,8 @@ def ensure_bucket(operations: Operations, name: str, settings: BucketSettings) -
     wanted: dict[str, Any] = {setting: value for setting, value in settings.items() if value is not None}
     if "default_ttl" in wanted:
         wanted["default_ttl"] = round(duration("default_ttl", wanted["default_ttl"]) / _MILLISECOND)
+    if "copies" in wanted:
+        wanted["copies"] = _copies_text(wanted["copies"])
     request = cluster_pb2.CreateBucketRequest(
         name=name, settings={_CONFIGURATION_NAMES.get(each, each): _text(wanted[each]) for each in wanted}
     )
@@ -61,7 +64,7 @@ def ensure_bucket(operations: Operations, name: str, settings: BucketSettings) -
         yield from _back_off(operations, attempts, reply, endpoint, retry=raced or reply.transient)
     if found is not None:
         _check_settings(found, wanted)
-    for endpoint in range(operations.endpoints.configured):
+    for endpoint in operations.endpoints.active:
         yield from _until_known(operations, name, endpoint, deadline)
     return created
 
@@ -93,6 +96,8 @@ def _check_settings(bucket: bucket_pb2.Bucket, wanted: dict[str, Any]) -> None:
         actual = getattr(bucket, setting)
         if setting == "default_ttl":
             actual = actual.ToMilliseconds()
+        elif setting == "copies":
+            actual = _copies_text(actual)
         elif isinstance(value, enum.Enum):
             actual = next((member for member in type(value) if member.value == actual), actual)
         # A linearizable bucket accepts QUORUM as a synonym of its own level.
@@ -106,17 +111,25 @@ def _check_settings(bucket: bucket_pb2.Bucket, wanted: dict[str, Any]) -> None:
             )
 
 
+def _copies_text(copies: Mapping[str, int]) -> str:
+    return ",".join(sorted(f"{region}={count}" for region, count in copies.items() if count != 0))
+
+
 def _text(value: object) -> str:
     return value.name.lower().replace("_", "-") if isinstance(value, enum.Enum) else str(value)
 
 
-def delete_prefix(operations: Operations, bucket: str, prefix: bytes, everything: bool) -> Steps[int]:
+def delete_prefix(
+    operations: Operations, bucket: str, prefix: bytes, everything: bool, local: bool = False
+) -> Steps[int]:
+    check("local", local)
     check("everything", everything)
     if not prefix and not everything:
         raise InvalidRequestError("prefix is empty; to delete every key, also pass everything=True")
     request = operation_pb2.StartDeleteRequest(
-        range=key_range(bucket, {"prefix": prefix}), whole_bucket=not prefix
+        range=key_range(bucket, {"prefix": prefix}), whole_bucket=not prefix, local=bool(local) or None
     )
+    yield from operations.endpoints.regions.wait(operations.settings.timeout, Outcome.NOT_APPLIED)
     endpoint, deletion = yield from _start_deletion(operations, request)
     for polls in itertools.count():
         if deletion.state != operation_pb2.LongRunning.STATE_RUNNING:

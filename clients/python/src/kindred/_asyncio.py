@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Coroutine
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any, cast
 
 import grpc
@@ -149,6 +150,7 @@ class Connections:
 
     async def _close_channels(self) -> None:
         self._closed = True
+        self._endpoints.regions.close()
         loops, self._loops = self._loops, {}
         for loop, channels in loops.items():
             if loop.is_running() and loop is not asyncio.get_running_loop():
@@ -172,6 +174,8 @@ class Connections:
     async def run_batch(self, batch: Batch[R]) -> AsyncIterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
         trace = current_trace(self.trace_source) if self.trace_source else ()
+        for step in batch.wait_for_region():
+            await self._execute(step)
         while batch.pending:
             items, failure = await self._call_batch(batch, trace)
             failed, delay = batch.ended(failure)
@@ -210,17 +214,21 @@ class Connections:
         while not stream._over:
             failure = None
             trace = current_trace(self.trace_source) if self.trace_source else ()
+            for step in stream._wait_for_region():
+                await self._execute(step)
             request = stream._begin(self._load)
             try:
                 async with self.stream(stream._endpoint) as methods:
                     call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
+                    cancel = partial(asyncio.get_running_loop().call_soon_threadsafe, call.cancel)
                     try:
-                        async for message in call:
-                            for item in stream._items(message):
-                                yield item
-                            stream._used(message)
-                            if stream._over:
-                                return
+                        with self._endpoints.regions.interrupting(stream._endpoint, cancel):
+                            async for message in call:
+                                for item in stream._items(message):
+                                    yield item
+                                stream._used(message)
+                                if stream._over:
+                                    return
                     finally:
                         call.cancel()
             except grpc.RpcError as error:
@@ -228,7 +236,8 @@ class Connections:
             except (ClientClosedError, aio.UsageError) as error:
                 failure = self._when_closed(error)
             except asyncio.CancelledError as error:
-                failure = self._when_cancelled(error)
+                if self._endpoints.regions.allows(stream._endpoint) or _task_is_cancelled():
+                    failure = self._when_cancelled(error)
             await asyncio.sleep(stream._ended(failure))
 
     async def _execute(self, step: Step) -> Any:

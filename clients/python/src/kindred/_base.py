@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import copy
+import os
 import random
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypedDict
 
 from kindred import _environment
-from kindred._address import parse_endpoints
+from kindred._address import cut_regions, parse_endpoints
 from kindred._channels import Transport
 from kindred._checks import check_function, check_given, wrong_type
 from kindred._endpoints import Endpoints
@@ -43,6 +44,9 @@ class ClientOptions(TypedDict, total=False):
     resolvers: Mapping[str, Resolver] | None
     update_attempts: int | None
     trace_context: TraceSource | None
+    region: str | None
+    failover: Sequence[str] | None
+    on_region_change: Callable[[str, str], object] | None
 
 
 class BaseClient(ABC):
@@ -74,6 +78,10 @@ class BaseClient(ABC):
     :param trace_context: a function that returns the caller's W3C trace context, so that the server continues
         the caller's trace. It returns a mapping with ``traceparent`` and optionally ``tracestate``, or None.
         The client drops a value that is empty, longer than 512 characters or not printable ASCII.
+    :param region: uses only the endpoints in this region. Defaults to the URL's ``region``.
+    :param failover: the regions to switch to, in order, after two seconds without a ready node in the current
+        region. The endpoints must include nodes of these regions. Defaults to the URL's ``failover``.
+    :param on_region_change: a function that a background thread calls with the old and the new region.
     """
 
     def __init__(
@@ -92,6 +100,9 @@ class BaseClient(ABC):
         resolvers: Mapping[str, Resolver] | None = None,
         update_attempts: int | None = None,
         trace_context: TraceSource | None = None,
+        region: str | None = None,
+        failover: Sequence[str] | None = None,
+        on_region_change: Callable[[str, str], object] | None = None,
     ) -> None:
         check_given(tls=tls, write=write, resolvers=resolvers)
         check_given(direct_routing=direct_routing, allow_plaintext_token=allow_plaintext_token)
@@ -107,7 +118,8 @@ class BaseClient(ABC):
             update_attempts,
             batching,
         )
-        addresses, secure = parse_endpoints(endpoints)
+        hosts, url_region, url_failover = cut_regions(endpoints)
+        addresses, secure = parse_endpoints(hosts)
         if secure and (tls is None or tls.ca is None):
             tls = replace(tls or Tls(), ca=_environment.system_cas())
         known = Endpoints(addresses)
@@ -118,6 +130,16 @@ class BaseClient(ABC):
         self._operations = Operations(settings, known, placements, time.monotonic, random.random)
         if direct_routing is None and known.configured > 1:
             self._operations.listed = ListedReplicas(known)
+        known.regions.restrict(
+            url_region if region is None else region,
+            url_failover if failover is None else failover,
+            on_region_change,
+            transport,
+        )
+        # A placement table lists only the replicas in one region.
+        known.regions.on_switch.update(
+            tables.clear for tables in (placements, self._operations.listed) if tables
+        )
         self._connect(known, transport)
 
     @classmethod
@@ -128,7 +150,11 @@ class BaseClient(ABC):
         - ``KINDRED_CA`` is a PEM file, or ``system`` for the system's CAs.
         - ``KINDRED_CERT`` and ``KINDRED_KEY`` are the PEM files of a client certificate.
         - ``KINDRED_TOKEN`` is an access token, or ``@FILE`` for a file that is reread when it changes.
+        - ``KINDRED_REGION`` is the client's region, and ``KINDRED_FAILOVER`` is a comma-separated list.
         """
+        options.setdefault("region", os.environ.get("KINDRED_REGION") or None)
+        if failover := os.environ.get("KINDRED_FAILOVER"):
+            options.setdefault("failover", [name.strip() for name in failover.split(",")])
         if "tls" not in options:
             options["tls"] = _environment.tls()
         if "token" not in options:

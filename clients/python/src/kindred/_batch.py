@@ -17,6 +17,7 @@ from kindred._default_levels import clear_levels, rejects_levels
 from kindred._failure import Failure, from_item_status
 from kindred._operations import Operations
 from kindred._requests import Requests, request_id
+from kindred._steps import Steps
 from kindred.errors import KindredError, Outcome
 from kindred.options import Blind, ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2, types_pb2
@@ -110,6 +111,10 @@ class Batch(Generic[R]):
     def pending(self) -> bool:
         """True if another call is needed. Even an empty batch is sent once, so the server validates it."""
         return bool(self._pending) or self._started_at is None
+
+    def wait_for_region(self) -> Steps[None]:
+        outcome = Outcome.NOT_APPLIED if self.method == "BatchWrite" else Outcome.NONE
+        return self._operations.endpoints.regions.wait(self._settings.timeout, outcome)
 
     def request(self) -> tuple[Any, float]:
         """Returns the next request, which goes to `endpoint`, and its timeout in seconds."""

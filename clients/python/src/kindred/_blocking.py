@@ -135,6 +135,7 @@ class Connections:
     def close(self) -> None:
         if self._process not in (None, os.getpid()):
             return  # The channels belong to the parent process.
+        self._endpoints.regions.close()
         with self._lock:
             self._closed = True
             channels = [*self._channels.values(), *self._streams.drain()]
@@ -165,6 +166,8 @@ class Connections:
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""
         trace = current_trace(self.trace_source) if self.trace_source else ()
+        for step in batch.wait_for_region():
+            self._execute(step, cancellation)
         while batch.pending:
             items, failure = self._call_batch(batch, trace, cancellation)
             failed, delay = batch.ended(failure)
@@ -204,12 +207,17 @@ class Connections:
         while not stream._over:
             failure = None
             trace = current_trace(self.trace_source) if self.trace_source else ()
+            for step in stream._wait_for_region():
+                self._execute(step, cancellation)
             request = stream._begin(self._streams.load)
             try:
                 with self.stream(stream._endpoint) as methods:
                     call = methods[stream._method](request, metadata=with_trace(self.metadata, trace))
                     try:
-                        with cancellation._covers(call) if cancellation else nullcontext():
+                        with (
+                            cancellation._covers(call) if cancellation else nullcontext(),
+                            self._endpoints.regions.interrupting(stream._endpoint, call.cancel),
+                        ):
                             for message in call:
                                 yield from stream._items(message)
                                 stream._used(message)

@@ -7,6 +7,7 @@ import itertools
 from collections.abc import Callable, Collection, Iterable, Sequence
 
 from kindred._batching import CALLS_MIN
+from kindred._regions import Regions
 from kindred.errors import InvalidRequestError
 
 # A busy client sends this many consecutive calls to one endpoint, which makes its batches larger.
@@ -36,6 +37,9 @@ class Endpoints:
                 raise InvalidRequestError(f'an endpoint must have the form "host:port", got {address!r}')
         self.configured = len(self.addresses)
         self._states = [Reachability.CONNECTING] * self.configured
+        self.active = list(range(self.configured))
+        """The configured endpoints that calls may use, which are those in the client's current region."""
+        self.regions = Regions(self)
         self._cursor = itertools.count()
         self._run = 0
         self._run_left = 0
@@ -73,16 +77,21 @@ class Endpoints:
         broken, for example because their nodes left the cluster, uses any working discovered endpoint.
         """
         for replica in replicas:
-            if self._states[replica] is not Reachability.BROKEN and replica not in tried:
+            if (
+                self._states[replica] is not Reachability.BROKEN
+                and replica not in tried
+                and self.regions.allows(replica)
+            ):
                 return replica
-        start = self.position(batchable) % self.configured
-        if not tried and self._states[start] is Reachability.READY:
-            return start
+        active = self.active
+        start = self.position(batchable) % len(active)
+        if not tried and self._states[active[start]] is Reachability.READY:
+            return active[start]
         recent = self._recent(tried)
-        candidates: list[int] = [*range(start, self.configured), *range(start)]
+        candidates = active[start:] + active[:start]
         best = min(candidates, key=lambda index: self._rank(index, recent))
         if self._states[best] is Reachability.BROKEN:
-            discovered = range(self.configured, len(self.addresses))
+            discovered = filter(self.regions.allows, range(self.configured, len(self.addresses)))
             return next((index for index in discovered if self.is_ready(index) and index not in tried), best)
         return best
 
@@ -99,9 +108,7 @@ class Endpoints:
         """Returns the endpoint for a watch: a working one with the fewest streams, if possible untried."""
         usual = self.pick((), tried)
         recent = self._recent(tried)
-        working = [
-            index for index in range(self.configured) if self._states[index] is not Reachability.BROKEN
-        ]
+        working = [index for index in self.active if self._states[index] is not Reachability.BROKEN]
         return min(
             working,
             key=lambda index: (index in recent, load(self.addresses[index]), index != usual),
@@ -109,7 +116,7 @@ class Endpoints:
         )
 
     def _recent(self, tried: Sequence[int]) -> Sequence[int]:
-        return tried[-(self.configured - 1) :] if self.configured > 1 else ()
+        return tried[-(len(self.active) - 1) :] if len(self.active) > 1 else ()
 
     def _rank(self, index: int, recent: Collection[int]) -> tuple[bool, bool, bool]:
         state = self._states[index]

@@ -240,6 +240,7 @@ class Operations:
         """Returns the IDs of a key's replicas, or [] if routing is off or the placement is unknown."""
         if self.placements is None:
             return []
+        yield from self.endpoints.regions.wait(self.settings.timeout)
         if self.placements.should_fetch(bucket, self.clock()):
             yield from self.fetch_placement(bucket)
         return self.placements.replica_ids(bucket, _wire.key_bytes(key))
@@ -265,6 +266,10 @@ class Operations:
         settings = self.settings
         now = self.clock()
         deadline = now + settings.timeout
+        regions = self.endpoints.regions
+        if regions.policy is not None:
+            yield from regions.wait(settings.timeout, Outcome.NOT_APPLIED if request_id else Outcome.NONE)
+            now = self.clock()
         replicas: Sequence[int] = ()
         if self.placements is not None and key is not None:
             if self.placements.should_fetch(bucket, now):
@@ -279,8 +284,12 @@ class Operations:
                 yield Background(self._fetch_listed(listed, name))
             replicas = listed.replicas(name, bucket, key, batchable)
         tried: list[int] = []
+        origin: int | None = None
         while True:
             endpoint = self.endpoints.pick(replicas, tried, batchable)
+            if origin is not None:
+                endpoint = yield from regions.near(origin, endpoint, deadline - now)
+                now = self.clock()
             reply = yield Call(method, request, endpoint, deadline - now, batchable)
             if not isinstance(reply, Failure):
                 if listed is not None and key is not None:
@@ -304,7 +313,10 @@ class Operations:
             if isinstance(request, kv_pb2.UpdateRequest) or attempts.outcome is Outcome.UNKNOWN:
                 # This flag makes the next node check for an earlier attempt before it writes.
                 request.options.retry = True
+            if origin is None and method == "Update" and attempts.outcome is Outcome.UNKNOWN:
+                origin = endpoint
             yield Sleep(delay)
+            yield from regions.wait(deadline - self.clock())
             now = self.clock()
 
     def _fetch_listed(self, listed: ListedReplicas, bucket: str) -> Steps[None]:

@@ -20,6 +20,7 @@ from kindred import _wire
 from kindred._attempts import Attempts
 from kindred._failure import Failure, from_item_status
 from kindred._operations import Operations
+from kindred._steps import Steps
 from kindred.errors import InvalidRequestError, KindredError, Outcome
 from kindred.v1 import kv_pb2
 
@@ -253,6 +254,10 @@ class PipelineCore(Generic[S]):
         if not self._later:
             return TICK_S
         return min(TICK_S, max(0.0, self._later[0][0] - self._operations.clock()))
+
+    def wait_for_region(self, request: Any) -> Steps[None]:
+        outcome = Outcome.NONE if isinstance(request, kv_pb2.GetRequest) else Outcome.NOT_APPLIED
+        return self._endpoints.regions.wait(self._operations.settings.timeout, outcome)
 
     def placement_wanted(self, bucket: str) -> bool:
         """Returns True if the caller should fetch the bucket's placement in the background."""

@@ -65,6 +65,9 @@ class Placements:
         self._fetched_at: dict[str, float] = {}
         self._stale: set[str] = set()
 
+    def clear(self) -> None:
+        self._placements.clear()
+
     def replicas(self, bucket: str, key: bytes) -> Sequence[int]:
         placement = self._placements.get(bucket_name(bucket))
         return placement.replicas(token_of(bucket, key)) if placement else ()
@@ -113,6 +116,9 @@ class ListedReplicas:
         self._next_fetch: dict[str, float] = {}
         self._misses = itertools.count(1)
 
+    def clear(self) -> None:
+        self._tables.clear()
+
     def should_fetch(self, name: str, now: float) -> bool:
         """Returns True if the caller should fetch the bucket's placement in the background."""
         if name in self._tables or next(self._misses) % REQUESTS_PER_FETCH:
@@ -125,7 +131,7 @@ class ListedReplicas:
     def store(self, name: str, response: topology_pb2.GetPlacementResponse, now: float) -> None:
         if not _is_valid(response):
             return
-        listed = {address: index for index, address in enumerate(self._endpoints.addresses)}
+        listed = {self._endpoints.addresses[index]: index for index in self._endpoints.active}
         advertised = [node.address for node in response.nodes]
         # Any other address may belong to a load balancer, which routing would starve of requests.
         identified = all(advertised.count(address) == 1 for address in listed)

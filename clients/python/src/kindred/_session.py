@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable
-from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any, TypeAlias
 
@@ -14,7 +13,7 @@ from kindred._operations import Operations
 from kindred._steps import Steps
 from kindred._update import update
 from kindred.errors import ConflictError, InvalidRequestError
-from kindred.options import Consistency, ReadOptions, WriteOptions
+from kindred.options import ReadOptions, WriteOptions
 from kindred.resolvers import Resolver
 from kindred.values import Context, GetResult, PutResult, UpdateResult, Value, ValueLike
 
@@ -91,14 +90,13 @@ class SessionOperations:
     ) -> Steps[UpdateResult]:
         name = session_key(bucket, key)
         check_given(read=read)
-        read = read or ReadOptions(consistency=Consistency.QUORUM)
-        read = replace(read, min_context=self._recall(name) or read.min_context)
         try:
             result = yield from update(
                 self._operations,
                 bucket,
                 key,
                 change,
+                min_context=self._recall(name),
                 resolver=resolver,
                 ttl=ttl,
                 expire_time=expire_time,

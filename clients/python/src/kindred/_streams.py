@@ -15,6 +15,7 @@ from kindred import _wire
 from kindred._attempts import Attempts
 from kindred._failure import Failure
 from kindred._operations import Operations
+from kindred._steps import Steps
 from kindred.errors import InvalidRequestError
 from kindred.options import RangeOptions
 from kindred.v1 import types_pb2
@@ -56,6 +57,9 @@ class ResumedStream(ABC, Generic[R]):
         self._attempts = None
         self._tried = []
 
+    def _wait_for_region(self) -> Steps[None]:
+        return self._operations.endpoints.regions.wait(self._operations.settings.timeout)
+
     def _begin(self, load: Callable[[str], int]) -> Any:
         """Returns the next request. `load` returns the number of this client's streams to an address."""
         self._endpoint = self._pick(load)
@@ -79,6 +83,8 @@ class ResumedStream(ABC, Generic[R]):
     def _ended(self, failure: Failure | None) -> float:
         """Returns the delay before resuming. Raises on a permanent failure or when `timeout` elapses."""
         operations = self._operations
+        if failure and not failure.closed and not operations.endpoints.regions.allows(self._endpoint):
+            failure = None  # The client canceled the call when it switched to another region.
         failure = failure or Failure(grpc.StatusCode.UNAVAILABLE, "the server ended the stream")
         # A node ends a stream when the stream's access token expires. If the stream has delivered a message,
         # its token was valid at first, so reopen the stream with the client's current token. If the token is

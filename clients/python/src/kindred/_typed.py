@@ -156,9 +156,9 @@ class TypedOperations(Generic[V]):
         # If another client has already deleted the key again, return what this update wrote.
         return wanted[-1] if merged is None else merged
 
-    def delete_prefix(self, prefix: str | bytes, everything: bool) -> Steps[int]:
+    def delete_prefix(self, prefix: str | bytes, everything: bool, local: bool) -> Steps[int]:
         check("prefix", prefix)
-        return _admin.delete_prefix(self.operations, self.name, key_bytes(prefix), everything)
+        return _admin.delete_prefix(self.operations, self.name, key_bytes(prefix), everything, local)
 
     def entries(self, key: bytes, state: KeyState) -> list[tuple[str, V]]:
         """Returns the entry of a scanned key, or nothing if the key has no value."""

@@ -16,11 +16,13 @@ from kindred._attempts import DELAY_MAX_S
 from kindred._checks import check_function, check_given
 from kindred._operations import Operations
 from kindred._steps import Apply, Sleep, Steps
+from kindred._update_levels import read_majority
 from kindred.errors import ConflictError, InvalidRequestError, KindredError, Outcome, Reason
-from kindred.options import Consistency, OnConflict, ReadOptions, WriteOptions
+from kindred.options import OnConflict, ReadOptions, WriteOptions
 from kindred.resolvers import Resolver
 from kindred.values import (
     Conflict,
+    Context,
     Found,
     GetResult,
     PutResult,
@@ -68,6 +70,7 @@ def update(
     read: ReadOptions | None = None,
     write: WriteOptions | None = None,
     new_key_expires: bool = False,
+    min_context: Context | None = None,
 ) -> Steps[UpdateResult]:
     """Updates a key. Calls `change` again only if the previous write definitely wasn't applied.
 
@@ -82,14 +85,16 @@ def update(
     settings = operations.settings
     races = _Races(operations)
     resolver = resolver or settings.resolvers.get(_wire.bucket_name(bucket))
-    read = read or ReadOptions(consistency=Consistency.QUORUM)
-    if read.on_conflict is OnConflict.PICK_LATEST or read.omit_data:
+    if read is not None and (read.on_conflict is OnConflict.PICK_LATEST or read.omit_data):
         # These options omit data that the read's context still covers, so the write would replace data that
         # `change` never saw.
         raise InvalidRequestError("update needs all versions and data: remove PICK_LATEST or omit_data")
     for _ in _attempt_numbers(settings.update_attempts):
         races.start_attempt()
-        seen = yield from operations.get(bucket, key, read)
+        if read is None:
+            seen, read = yield from read_majority(operations, bucket, key, write, min_context)
+        else:
+            seen = yield from operations.get(bucket, key, read, min_context)
         current = resolved(seen, resolver)
         wanted = yield Apply(change, current)
         if wanted is KEEP:

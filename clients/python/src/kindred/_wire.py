@@ -341,6 +341,7 @@ def error_detail(detail: types_pb2.ErrorDetail) -> ErrorDetail:
         topology_epoch=detail.topology_epoch,
         context=Context(detail.context) if detail.context else None,
         field=detail.field,
+        region=detail.region,
     )
 
 
@@ -389,6 +390,7 @@ def _read_report(report: types_pb2.ReadReport) -> ReadReport:
         report.repair_started,
         report.coordinator,
         report.topology_epoch,
+        report.region,
     )
 
 
@@ -401,4 +403,5 @@ def _write_report(report: types_pb2.WriteReport) -> WriteReport:
         report.replayed,
         report.coordinator,
         report.topology_epoch,
+        report.region,
     )

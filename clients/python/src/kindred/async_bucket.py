@@ -10,6 +10,7 @@ from typing import Generic
 
 from kindred._asyncio import Connections
 from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
+from kindred.options import Consistency
 from kindred.scan import STATES, AsyncScan, scan_request
 from kindred.values import KeyState
 from kindred.watch import AsyncWatch, watch_request
@@ -52,9 +53,11 @@ class AsyncBucket(Generic[V]):
         """See `Bucket.delete`."""
         await self._connections.run(self._typed.delete(key))
 
-    async def delete_prefix(self, prefix: str | bytes, *, everything: bool = False) -> int:
+    async def delete_prefix(
+        self, prefix: str | bytes, *, everything: bool = False, local: bool = False
+    ) -> int:
         """See `Bucket.delete_prefix`. Canceling the task doesn't stop the deletion on the server."""
-        return await self._connections.run(self._typed.delete_prefix(prefix, everything))
+        return await self._connections.run(self._typed.delete_prefix(prefix, everything, local))
 
     async def list(self, prefix: str | bytes = "") -> AsyncGenerator[tuple[str, V], None]:
         """See `Bucket.list`."""
@@ -67,10 +70,17 @@ class AsyncBucket(Generic[V]):
                     yield entry
 
     async def watch(
-        self, prefix: str | bytes = "", *, include_current: bool = False
+        self,
+        prefix: str | bytes = "",
+        *,
+        include_current: bool = False,
+        consistency: Consistency | None = None,
     ) -> AsyncGenerator[BucketEvent[V], None]:
         """See `Bucket.watch`."""
-        request = watch_request(self.name, {"prefix": key_bytes(prefix), "include_current": include_current})
+        request = watch_request(
+            self.name,
+            {"prefix": key_bytes(prefix), "include_current": include_current, "consistency": consistency},
+        )
         watch = AsyncWatch(self._typed.operations, request, self._connections)
         async with aclosing(self._connections.run_stream(watch)) as events:
             async for event in events:

@@ -9,6 +9,7 @@ from typing import Generic
 
 from kindred._blocking import Cancellation, Connections
 from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
+from kindred.options import Consistency
 from kindred.scan import STATES, Scan, scan_request
 from kindred.values import KeyState
 from kindred.watch import Watch, watch_request
@@ -59,15 +60,18 @@ class Bucket(Generic[V]):
         """Deletes a key, and succeeds even if it is absent."""
         self._connections.run(self._typed.delete(key), self._cancellation)
 
-    def delete_prefix(self, prefix: str | bytes, *, everything: bool = False) -> int:
+    def delete_prefix(self, prefix: str | bytes, *, everything: bool = False, local: bool = False) -> int:
         """Deletes the keys that have a prefix, waits until the server is done, and returns their number.
 
         An empty prefix requires `everything=True`. If some keys remain because they changed concurrently or
         were unavailable, this method raises a `KindredError` with the outcome UNKNOWN. A node runs one
         deletion at a time, so this method waits for any earlier one. Canceling the call doesn't stop a
         deletion that has started.
+
+        With `local=True`, the deletion works at LOCAL_QUORUM instead of EACH_QUORUM, so writes that haven't
+        arrived from other regions survive.
         """
-        return self._connections.run(self._typed.delete_prefix(prefix, everything), self._cancellation)
+        return self._connections.run(self._typed.delete_prefix(prefix, everything, local), self._cancellation)
 
     def list(self, prefix: str | bytes = "") -> Generator[tuple[str, V], None, None]:
         """Yields the (key, value) pairs under a prefix. They are unordered, except in a key group."""
@@ -79,12 +83,19 @@ class Bucket(Generic[V]):
             yield from self._typed.entries(key, state)
 
     def watch(
-        self, prefix: str | bytes = "", *, include_current: bool = False
+        self,
+        prefix: str | bytes = "",
+        *,
+        include_current: bool = False,
+        consistency: Consistency | None = None,
     ) -> Generator[BucketEvent[V], None, None]:
         """Yields a `ValueChanged` for each change under a prefix, as well as `Gap` and `Synced` notices.
 
         If a value can't be decoded or resolved, the watch yields `ValueUnreadable` and continues.
         """
-        request = watch_request(self.name, {"prefix": key_bytes(prefix), "include_current": include_current})
+        request = watch_request(
+            self.name,
+            {"prefix": key_bytes(prefix), "include_current": include_current, "consistency": consistency},
+        )
         for event in Watch(self._typed.operations, request, self._connections, self._cancellation):
             yield self._typed.event(event)

@@ -94,6 +94,8 @@ class ErrorDetail:
     """The context of the stored state. Set for CONFLICT, KEY_EXISTS, TOO_MANY_SIBLINGS and TYPE_MISMATCH."""
     field: str
     """The path of the rejected field."""
+    region: str = ""
+    """The region that has too few replicas, if the level counts them by region."""
 
 
 class _PicklableError(Exception):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, TypedDict
@@ -162,6 +162,8 @@ class WatchOptions(RangeOptions, total=False):
     """Delivers the current state of the keys at the start and after every gap."""
     omit_data: bool
     """Omits the data of values."""
+    consistency: Consistency | None
+    """The level of the reads that `Synced` refers to. Defaults to the bucket's read level."""
     resume_token: str | None
     """Resumes an earlier watch of the same keys. By default, the watch starts at the current time."""
 
@@ -213,6 +215,10 @@ class BucketSettings(TypedDict, total=False):
     default_ttl: timedelta | float | None
     """The TTL of values that are written without one, as a timedelta or a number of seconds."""
     replication: int
+    copies: Mapping[str, int]
+    """The number of replicas in each region, such as ``{"eu": 3, "us": 3}``. It replaces `replication`."""
+    leader_region: str
+    """The region whose replicas normally lead the keys of a linearizable bucket."""
     default_read: Consistency
     default_write: Consistency
     default_handoff: Handoff

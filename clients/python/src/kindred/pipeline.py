@@ -137,6 +137,8 @@ class Pipeline:
         inherited: bool,
     ) -> Future[Any]:
         self._connections.check_process()
+        if not self._operations.endpoints.active:
+            self._connections.run(self._core.wait_for_region(request), None)
         if source := self._connections.trace_source:
             for name, value in current_trace(source):
                 setattr(message, name, value)

@@ -149,6 +149,8 @@ class ReadReport(NamedTuple):
     repair_started: bool
     coordinator: str
     topology_epoch: int
+    region: str = ""
+    """The region that local levels referred to. Empty without regions and for linearizable buckets."""
 
 
 class WriteReport(NamedTuple):
@@ -163,6 +165,8 @@ class WriteReport(NamedTuple):
     """True if the server recognized the request ID and returned the result of an earlier attempt."""
     coordinator: str
     topology_epoch: int
+    region: str = ""
+    """The region that local levels referred to. Empty without regions and for linearizable buckets."""
 
 
 class Found:

@@ -8,12 +8,12 @@ from datetime import datetime, timezone
 from typing import TypeAlias
 
 from kindred import _asyncio, _blocking, _wire
-from kindred._checks import check_options
+from kindred._checks import check_options, wrong_type
 from kindred._operations import Operations
 from kindred._streams import ResumedStream, key_range, token_bytes
 from kindred.errors import InvalidRequestError
-from kindred.options import WatchOptions
-from kindred.v1 import watch_pb2
+from kindred.options import Consistency, WatchOptions
+from kindred.v1 import types_pb2, watch_pb2
 from kindred.values import KeyState
 
 
@@ -45,7 +45,8 @@ class Gap:
 class Synced:
     """A notice that the watch has caught up. It arrives once at the start and once after each gap.
 
-    Every write made before this notice is either delivered by the watch or visible to a QUORUM read.
+    Every write made before this notice is either delivered by the watch or visible to a quorum read at
+    the watch's level.
     """
 
 
@@ -57,7 +58,11 @@ def watch_request(bucket: str, options: WatchOptions) -> watch_pb2.WatchRequest:
     key = options.get("key")
     if key is not None and any(options.get(bound) for bound in ("prefix", "start", "end")):
         raise InvalidRequestError("specify a key or a range, not both")
+    level = options.get("consistency")
+    if level is not None and not isinstance(level, Consistency):
+        raise wrong_type("consistency", "a member of Consistency", level)
     return watch_pb2.WatchRequest(
+        consistency=types_pb2.ConsistencyLevel.ValueType(level.value) if level else None,
         key=None if key is None else _wire.key_message(bucket, _wire.key_bytes(key)),
         range=key_range(bucket, options) if key is None else None,
         resume_token=token_bytes(options.get("resume_token")),

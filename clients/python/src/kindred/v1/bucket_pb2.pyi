@@ -63,6 +63,26 @@ class Bucket(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class CopiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     NAME_FIELD_NUMBER: _builtins.int
     REPLICATION_FIELD_NUMBER: _builtins.int
     DEFAULT_READ_FIELD_NUMBER: _builtins.int
@@ -75,6 +95,8 @@ class Bucket(_message.Message):
     MAX_SIBLINGS_FIELD_NUMBER: _builtins.int
     DEFAULT_TTL_FIELD_NUMBER: _builtins.int
     MAX_VALUE_BYTES_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
+    LEADER_REGION_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`."""
     replication: _builtins.int
@@ -103,9 +125,19 @@ class Bucket(_message.Message):
     """
     max_value_bytes: _builtins.int
     """The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting."""
+    leader_region: _builtins.str
+    """The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+    cluster has no regions.
+    """
     @_builtins.property
     def default_ttl(self) -> _duration_pb2.Duration:
         """The TTL of values that are written without an expiration. Default: unset, which means that they never expire."""
+
+    @_builtins.property
+    def copies(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+        regions.
+        """
 
     def __init__(
         self,
@@ -122,10 +154,12 @@ class Bucket(_message.Message):
         max_siblings: _builtins.int = ...,
         default_ttl: _duration_pb2.Duration | None = ...,
         max_value_bytes: _builtins.int = ...,
+        copies: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+        leader_region: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["default_ttl", b"default_ttl"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["conflict_policy", b"conflict_policy", "default_blind_write", b"default_blind_write", "default_durability", b"default_durability", "default_handoff", b"default_handoff", "default_read", b"default_read", "default_ttl", b"default_ttl", "default_write", b"default_write", "max_siblings", b"max_siblings", "max_value_bytes", b"max_value_bytes", "name", b"name", "replication", b"replication", "warn_siblings", b"warn_siblings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["conflict_policy", b"conflict_policy", "copies", b"copies", "default_blind_write", b"default_blind_write", "default_durability", b"default_durability", "default_handoff", b"default_handoff", "default_read", b"default_read", "default_ttl", b"default_ttl", "default_write", b"default_write", "leader_region", b"leader_region", "max_siblings", b"max_siblings", "max_value_bytes", b"max_value_bytes", "name", b"name", "replication", b"replication", "warn_siblings", b"warn_siblings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

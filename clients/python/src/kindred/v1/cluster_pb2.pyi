@@ -9,6 +9,7 @@ from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from kindred.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -90,8 +91,8 @@ Global___MemberState: _TypeAlias = MemberState  # noqa: Y015
 
 @_typing.final
 class PlanChangeRequest(_message.Message):
-    """A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights` and `zones` must be
-    non-empty.
+    """A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights`, `zones`, `name_region`,
+    `copies` and `remove_regions` must be non-empty.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -136,12 +137,54 @@ class PlanChangeRequest(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class CopiesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        @_builtins.property
+        def value(self) -> Global___RegionCopies: ...
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: Global___RegionCopies | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["value", b"value"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     ADD_FIELD_NUMBER: _builtins.int
     REMOVE_FIELD_NUMBER: _builtins.int
     REPLACE_FIELD_NUMBER: _builtins.int
     WEIGHTS_FIELD_NUMBER: _builtins.int
     ZONES_FIELD_NUMBER: _builtins.int
     LOST_FIELD_NUMBER: _builtins.int
+    NAME_REGION_FIELD_NUMBER: _builtins.int
+    COPIES_FIELD_NUMBER: _builtins.int
+    LEVEL_FIELD_NUMBER: _builtins.int
+    REMOVE_REGIONS_FIELD_NUMBER: _builtins.int
+    REGIONS_LOST_FIELD_NUMBER: _builtins.int
+    CONFIRM_FIELD_NUMBER: _builtins.int
+    name_region: _builtins.str
+    """Puts all members and all copies of a cluster without regions into a region with this name. No data moves. You can't
+    undo this change or combine it with another one.
+    """
+    level: _types_pb2.ConsistencyLevel.ValueType
+    """The default level of the buckets that gain their second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
+    replaces their default read and write levels if those are one of these three, as soon as the change starts.
+    Required if a bucket that isn't linearizable gains its second region.
+    """
+    regions_lost: _builtins.bool
+    """Whether the regions in `remove_regions` are permanently lost, along with the writes that they haven't replicated
+    yet. Their members must be down. Requires `confirm`.
+    """
+    confirm: _builtins.str
+    """The name of the cluster, to confirm `regions_lost`."""
     @_builtins.property
     def add(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of waiting nodes to add."""
@@ -168,6 +211,14 @@ class PlanChangeRequest(_message.Message):
         stores can never rejoin the cluster.
         """
 
+    @_builtins.property
+    def copies(self) -> _containers.MessageMap[_builtins.str, Global___RegionCopies]:
+        """New copies by bucket name. The name `*` stands for every bucket that has no entry of its own."""
+
+    @_builtins.property
+    def remove_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The regions to remove, with all their members and copies. Every bucket must keep at least one copy."""
+
     def __init__(
         self,
         *,
@@ -177,14 +228,128 @@ class PlanChangeRequest(_message.Message):
         weights: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
         zones: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         lost: _abc.Iterable[_builtins.str] | None = ...,
+        name_region: _builtins.str = ...,
+        copies: _abc.Mapping[_builtins.str, Global___RegionCopies] | None = ...,
+        level: _types_pb2.ConsistencyLevel.ValueType = ...,
+        remove_regions: _abc.Iterable[_builtins.str] | None = ...,
+        regions_lost: _builtins.bool = ...,
+        confirm: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add", b"add", "lost", b"lost", "remove", b"remove", "replace", b"replace", "weights", b"weights", "zones", b"zones"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["add", b"add", "confirm", b"confirm", "copies", b"copies", "level", b"level", "lost", b"lost", "name_region", b"name_region", "regions_lost", b"regions_lost", "remove", b"remove", "remove_regions", b"remove_regions", "replace", b"replace", "weights", b"weights", "zones", b"zones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___PlanChangeRequest: _TypeAlias = PlanChangeRequest  # noqa: Y015
+
+@_typing.final
+class RegionCopies(_message.Message):
+    """Where a bucket keeps its replicas."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class RegionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.int
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.int = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    REGIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def regions(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
+        """The number of replicas in each region, up to 15 in total. A region that isn't listed gets none."""
+
+    def __init__(
+        self,
+        *,
+        regions: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["regions", b"regions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegionCopies: _TypeAlias = RegionCopies  # noqa: Y015
+
+@_typing.final
+class RegionLoss(_message.Message):
+    """What the permanent loss of one region would mean."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGION_FIELD_NUMBER: _builtins.int
+    NEEDS_RECOVERY_FIELD_NUMBER: _builtins.int
+    UNAFFECTED_BUCKETS_FIELD_NUMBER: _builtins.int
+    AVAILABLE_BUCKETS_FIELD_NUMBER: _builtins.int
+    DURABLE_BUCKETS_FIELD_NUMBER: _builtins.int
+    MINORITY_BUCKETS_FIELD_NUMBER: _builtins.int
+    LOST_BUCKETS_FIELD_NUMBER: _builtins.int
+    region: _builtins.str
+    """The name of the region."""
+    needs_recovery: _builtins.bool
+    """Whether the other regions lack a majority of the voters. You would then have to call `RecoverCluster` before you
+    could remove the region.
+    """
+    @_builtins.property
+    def unaffected_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The buckets that have no copies in the region, and so would be unaffected."""
+
+    @_builtins.property
+    def available_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The buckets that have a majority of their copies elsewhere. `QUORUM` and linearizable requests would keep working,
+        and writes at those levels would survive.
+        """
+
+    @_builtins.property
+    def durable_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The buckets that have exactly half of their copies elsewhere. `QUORUM` and linearizable writes would survive, but
+        requests at those levels would fail until you remove the region.
+        """
+
+    @_builtins.property
+    def minority_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The buckets that have a minority of their copies elsewhere. Only writes at `EACH_QUORUM` or `ALL` would be certain
+        to survive.
+        """
+
+    @_builtins.property
+    def lost_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The buckets that have all their copies in the region. Their keys would be lost."""
+
+    def __init__(
+        self,
+        *,
+        region: _builtins.str = ...,
+        needs_recovery: _builtins.bool = ...,
+        unaffected_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        available_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        durable_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        minority_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        lost_buckets: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["available_buckets", b"available_buckets", "durable_buckets", b"durable_buckets", "lost_buckets", b"lost_buckets", "minority_buckets", b"minority_buckets", "needs_recovery", b"needs_recovery", "region", b"region", "unaffected_buckets", b"unaffected_buckets"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegionLoss: _TypeAlias = RegionLoss  # noqa: Y015
 
 @_typing.final
 class Replacement(_message.Message):
@@ -250,6 +415,8 @@ class ChangePlan(_message.Message):
     COPIES_FIELD_NUMBER: _builtins.int
     MEMBERS_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    REGION_LOSSES_FIELD_NUMBER: _builtins.int
+    BUCKETS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID to pass to `ApplyChange`. Given the same change and the same cluster map, every node computes the same ID."""
     map_number: _builtins.int
@@ -257,7 +424,9 @@ class ChangePlan(_message.Message):
     copies_moved: _builtins.int
     """The number of partition copies that move to another node."""
     copies: _builtins.int
-    """The total number of partition copies: the number of partitions times the replication factor."""
+    """The total number of partition copies: the number of partitions times the replication factor. In a cluster with
+    regions, all counts in the plan are summed over the distinct placements of the buckets.
+    """
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlannedMember]:
         """All members, including joining and leaving nodes, sorted by ID."""
@@ -265,6 +434,14 @@ class ChangePlan(_message.Message):
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Notes to read before you apply the plan. Each note is one sentence."""
+
+    @_builtins.property
+    def region_losses(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegionLoss]:
+        """What the loss of each region would mean after the change, sorted by region. Empty if the cluster has no regions."""
+
+    @_builtins.property
+    def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketCopies]:
+        """The buckets whose copies the plan changes."""
 
     def __init__(
         self,
@@ -275,10 +452,12 @@ class ChangePlan(_message.Message):
         copies: _builtins.int = ...,
         members: _abc.Iterable[Global___PlannedMember] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        region_losses: _abc.Iterable[Global___RegionLoss] | None = ...,
+        buckets: _abc.Iterable[Global___BucketCopies] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies", b"copies", "copies_moved", b"copies_moved", "id", b"id", "map_number", b"map_number", "members", b"members", "notes", b"notes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "copies", b"copies", "copies_moved", b"copies_moved", "id", b"id", "map_number", b"map_number", "members", b"members", "notes", b"notes", "region_losses", b"region_losses"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -347,18 +526,24 @@ class ApplyChangeResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     MAP_NUMBER_FIELD_NUMBER: _builtins.int
+    IS_COMPLETE_FIELD_NUMBER: _builtins.int
     map_number: _builtins.int
     """The map version in which the change starts."""
+    is_complete: _builtins.bool
+    """Whether the change is already complete, because it only named the cluster's region. It is unset otherwise."""
     def __init__(
         self,
         *,
         map_number: _builtins.int = ...,
+        is_complete: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_complete", b"_is_complete", "is_complete", b"is_complete"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["map_number", b"map_number"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_complete", b"_is_complete", "is_complete", b"is_complete", "map_number", b"map_number"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_complete: _TypeAlias = _typing.Literal["is_complete"]  # noqa: Y015
+    _WhichOneofArgType__is_complete: _TypeAlias = _typing.Literal["_is_complete", b"_is_complete"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_complete) -> _WhichOneofReturnType__is_complete | None: ...
 
 Global___ApplyChangeResponse: _TypeAlias = ApplyChangeResponse  # noqa: Y015
 
@@ -416,6 +601,7 @@ class RecoverClusterRequest(_message.Message):
 
     LOST_FIELD_NUMBER: _builtins.int
     CONFIRM_FIELD_NUMBER: _builtins.int
+    LOST_REGIONS_FIELD_NUMBER: _builtins.int
     confirm: _builtins.str
     """The name of the cluster, to confirm that you want to recover it. Required."""
     @_builtins.property
@@ -424,15 +610,20 @@ class RecoverClusterRequest(_message.Message):
         stored only on those members is lost. Leave the list empty if voters have lost their disks but all members are up.
         """
 
+    @_builtins.property
+    def lost_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The regions that are permanently lost. All their members are added to `lost`."""
+
     def __init__(
         self,
         *,
         lost: _abc.Iterable[_builtins.str] | None = ...,
         confirm: _builtins.str = ...,
+        lost_regions: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirm", b"confirm", "lost", b"lost"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["confirm", b"confirm", "lost", b"lost", "lost_regions", b"lost_regions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -535,6 +726,7 @@ class ClusterStatus(_message.Message):
     CHANGE_FIELD_NUMBER: _builtins.int
     WAITS_FOR_FIELD_NUMBER: _builtins.int
     DROPPED_BUCKETS_FIELD_NUMBER: _builtins.int
+    REGION_LOSSES_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """The name of the cluster."""
     map_number: _builtins.int
@@ -559,6 +751,10 @@ class ClusterStatus(_message.Message):
     def dropped_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Deleted buckets whose keys may still be stored on some members. Their names can't be reused yet."""
 
+    @_builtins.property
+    def region_losses(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegionLoss]:
+        """What the loss of each region would mean now, sorted by region. Empty if the cluster has no regions."""
+
     def __init__(
         self,
         *,
@@ -568,10 +764,11 @@ class ClusterStatus(_message.Message):
         change: Global___ClusterChange | None = ...,
         waits_for: _abc.Iterable[_builtins.str] | None = ...,
         dropped_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        region_losses: _abc.Iterable[Global___RegionLoss] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "cluster_id", b"cluster_id", "dropped_buckets", b"dropped_buckets", "map_number", b"map_number", "members", b"members", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "cluster_id", b"cluster_id", "dropped_buckets", b"dropped_buckets", "map_number", b"map_number", "members", b"members", "region_losses", b"region_losses", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -592,6 +789,7 @@ class ClusterMember(_message.Message):
     OWNED_FRACTION_FIELD_NUMBER: _builtins.int
     DECIDES_FIELD_NUMBER: _builtins.int
     PROGRESS_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The ID of the node."""
     state: Global___MemberState.ValueType
@@ -610,6 +808,8 @@ class ClusterMember(_message.Message):
     """
     decides: _builtins.bool
     """Whether the node is a voter."""
+    region: _builtins.str
+    """The region of the node. It is unset if the node has none."""
     @_builtins.property
     def progress(self) -> Global___MemberProgress:
         """The node's progress in the current change. It is unset if no change is in progress or the node didn't respond."""
@@ -626,12 +826,15 @@ class ClusterMember(_message.Message):
         owned_fraction: _builtins.float = ...,
         decides: _builtins.bool = ...,
         progress: Global___MemberProgress | None = ...,
+        region: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "progress", b"progress", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "decides", b"decides", "id", b"id", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "progress", b"progress", "state", b"state", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "address", b"address", "decides", b"decides", "id", b"id", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "progress", b"progress", "region", b"region", "state", b"state", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
+    _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___ClusterMember: _TypeAlias = ClusterMember  # noqa: Y015
 
@@ -753,22 +956,34 @@ class BucketCopies(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     COPIES_BEFORE_FIELD_NUMBER: _builtins.int
     COPIES_AFTER_FIELD_NUMBER: _builtins.int
+    REGIONS_BEFORE_FIELD_NUMBER: _builtins.int
+    REGIONS_AFTER_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the bucket."""
     copies_before: _builtins.int
     """The replication factor before the change."""
     copies_after: _builtins.int
     """The replication factor after the change."""
+    @_builtins.property
+    def regions_before(self) -> Global___RegionCopies:
+        """The copies in each region before the change. It is unset if the cluster has no regions."""
+
+    @_builtins.property
+    def regions_after(self) -> Global___RegionCopies:
+        """The copies in each region after the change. It is unset if the cluster has no regions."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         copies_before: _builtins.int = ...,
         copies_after: _builtins.int = ...,
+        regions_before: Global___RegionCopies | None = ...,
+        regions_after: Global___RegionCopies | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["regions_after", b"regions_after", "regions_before", b"regions_before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies_after", b"copies_after", "copies_before", b"copies_before", "name", b"name"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["copies_after", b"copies_after", "copies_before", b"copies_before", "name", b"name", "regions_after", b"regions_after", "regions_before", b"regions_before"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -807,7 +1022,9 @@ class CreateBucketRequest(_message.Message):
     @_builtins.property
     def settings(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The settings of the bucket, with the same names and values as in a configuration file. For example, use the key
-        `ttl_ms` with the value `1800000`. Omitted settings use their defaults.
+        `ttl_ms` with the value `1800000`. Omitted settings use their defaults. You can also write `copies` as
+        `eu=3,us=3`. In a cluster with regions, a bucket without `copies` or `replication` gets the copies of the `default`
+        bucket.
         """
 
     def __init__(
@@ -879,8 +1096,9 @@ class UpdateBucketRequest(_message.Message):
     @_builtins.property
     def settings(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """The settings to change, in the same format as `CreateBucketRequest.settings`. An empty value restores the default.
-        You can't change `conflict_policy`. If you change `replication`, the cluster starts copying keys to new replicas or
-        removing them from old ones.
+        You can't change `conflict_policy`. If you change `replication` or `copies`, the cluster starts copying keys to new
+        replicas or removing them from old ones. To give a bucket its second region, you must also set `read_level` and
+        `write_level`, unless the bucket is linearizable.
         """
 
     def __init__(

@@ -209,6 +209,7 @@ class GetNodeStatusResponse(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     GAUGES_FIELD_NUMBER: _builtins.int
     ALARMS_FIELD_NUMBER: _builtins.int
+    REGION_STATUS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def node(self) -> _topology_pb2.Node:
         """The responding node."""
@@ -225,18 +226,25 @@ class GetNodeStatusResponse(_message.Message):
         problems.
         """
 
+    @_builtins.property
+    def region_status(self) -> _topology_pb2.RegionStatus:
+        """The node's region and replication lag. It is unset if the cluster has no regions."""
+
     def __init__(
         self,
         *,
         node: _topology_pb2.Node | None = ...,
         gauges: _abc.Mapping[_builtins.str, _builtins.int] | None = ...,
         alarms: _abc.Iterable[_builtins.str] | None = ...,
+        region_status: _topology_pb2.RegionStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "node", b"node", "region_status", b"region_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarms", b"alarms", "gauges", b"gauges", "node", b"node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "alarms", b"alarms", "gauges", b"gauges", "node", b"node", "region_status", b"region_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region_status: _TypeAlias = _typing.Literal["region_status"]  # noqa: Y015
+    _WhichOneofArgType__region_status: _TypeAlias = _typing.Literal["_region_status", b"_region_status"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region_status) -> _WhichOneofReturnType__region_status | None: ...
 
 Global___GetNodeStatusResponse: _TypeAlias = GetNodeStatusResponse  # noqa: Y015
 
@@ -333,6 +341,7 @@ class MemberHealth(_message.Message):
     DISK_TOTAL_BYTES_FIELD_NUMBER: _builtins.int
     DISK_FREE_BYTES_FIELD_NUMBER: _builtins.int
     DATA_BYTES_FIELD_NUMBER: _builtins.int
+    REGION_STATUS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """The ID of the member."""
     disk_total_bytes: _builtins.int
@@ -381,6 +390,10 @@ class MemberHealth(_message.Message):
     def hot_spots(self) -> Global___GetHotSpotsResponse:
         """The busiest keys and callers on the member, as `GetHotSpots` reports them by default."""
 
+    @_builtins.property
+    def region_status(self) -> _topology_pb2.RegionStatus:
+        """The member's region and replication lag. It is unset if the cluster has no regions."""
+
     def __init__(
         self,
         *,
@@ -397,12 +410,15 @@ class MemberHealth(_message.Message):
         disk_total_bytes: _builtins.int = ...,
         disk_free_bytes: _builtins.int = ...,
         data_bytes: _builtins.int = ...,
+        region_status: _topology_pb2.RegionStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["counters", b"counters", "error", b"error", "hot_spots", b"hot_spots", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "counters", b"counters", "error", b"error", "hot_spots", b"hot_spots", "region_status", b"region_status", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarms", b"alarms", "counters", b"counters", "data_bytes", b"data_bytes", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "error", b"error", "gauges", b"gauges", "hot_spots", b"hot_spots", "latency", b"latency", "node_id", b"node_id", "peers", b"peers", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "alarms", b"alarms", "counters", b"counters", "data_bytes", b"data_bytes", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "error", b"error", "gauges", b"gauges", "hot_spots", b"hot_spots", "latency", b"latency", "node_id", b"node_id", "peers", b"peers", "region_status", b"region_status", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region_status: _TypeAlias = _typing.Literal["region_status"]  # noqa: Y015
+    _WhichOneofArgType__region_status: _TypeAlias = _typing.Literal["_region_status", b"_region_status"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region_status) -> _WhichOneofReturnType__region_status | None: ...
 
 Global___MemberHealth: _TypeAlias = MemberHealth  # noqa: Y015
 

@@ -1278,8 +1278,9 @@ class GetWriteOutcomeRequest(_message.Message):
 
     @_builtins.property
     def options(self) -> _types_pb2.ReadOptions:
-        """How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-        settings.
+        """How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+        queries only the local replicas, so use another level to find a write that went through another region. Default:
+        the bucket's settings.
         """
 
     def __init__(

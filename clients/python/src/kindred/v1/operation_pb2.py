@@ -22,11 +22,12 @@ _runtime_version.ValidateProtobufRuntimeVersion(
 _sym_db = _symbol_database.Default()
 
 
+from google.protobuf import duration_pb2 as google_dot_protobuf_dot_duration__pb2
 from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__pb2
 from kindred.v1 import types_pb2 as kindred_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akindred/v1/operation.proto\x12\nkindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"v\n\x12StartRepairRequest\x12\x16\n\x06\x62ucket\x18\x01 \x01(\tR\x06\x62ucket\x12\x17\n\x07\x64ry_run\x18\x02 \x01(\x08R\x06\x64ryRun\x12/\n\x14\x62ytes_per_second_max\x18\x03 \x01(\x04R\x11\x62ytesPerSecondMax\"L\n\x13StartRepairResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\xee\x01\n\x12StartDeleteRequest\x12*\n\x05range\x18\x01 \x01(\x0b\x32\x14.kindred.v1.KeyRangeR\x05range\x12!\n\x0cwhole_bucket\x18\x02 \x01(\x08R\x0bwholeBucket\x12\x17\n\x07\x64ry_run\x18\x03 \x01(\x08R\x06\x64ryRun\x12-\n\x13keys_per_second_max\x18\x04 \x01(\rR\x10keysPerSecondMax\x12\x41\n\x0ewritten_before\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\rwrittenBefore\"L\n\x13StartDeleteResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\xf4\x04\n\x0bLongRunning\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n\x04kind\x18\x02 \x01(\tR\x04kind\x12\x33\n\x05state\x18\x03 \x01(\x0e\x32\x1d.kindred.v1.LongRunning.StateR\x05state\x12\x1a\n\x08progress\x18\x04 \x01(\x01R\x08progress\x12\x39\n\nstarted_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstartedAt\x12;\n\x0b\x66inished_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\nfinishedAt\x12\x41\n\x08\x63ounters\x18\x07 \x03(\x0b\x32%.kindred.v1.LongRunning.CountersEntryR\x08\x63ounters\x12,\n\x05\x65rror\x18\x08 \x01(\x0b\x32\x16.kindred.v1.ItemStatusR\x05\x65rror\x12\x17\n\x07node_id\x18\t \x01(\tR\x06nodeId\x12\x16\n\x06\x64\x65tail\x18\n \x01(\tR\x06\x64\x65tail\x12\x17\n\x07\x64ry_run\x18\x0b \x01(\x08R\x06\x64ryRun\x12\x16\n\x06\x62ucket\x18\x0c \x01(\tR\x06\x62ucket\x1a;\n\rCountersEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x04R\x05value:\x02\x38\x01\"h\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n\rSTATE_RUNNING\x10\x01\x12\x0e\n\nSTATE_DONE\x10\x02\x12\x10\n\x0cSTATE_FAILED\x10\x03\x12\x13\n\x0fSTATE_CANCELLED\x10\x04\"%\n\x13GetOperationRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\"M\n\x14GetOperationResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\":\n\x15ListOperationsRequest\x12!\n\x0crunning_only\x18\x01 \x01(\x08R\x0brunningOnly\"Q\n\x16ListOperationsResponse\x12\x37\n\noperations\x18\x01 \x03(\x0b\x32\x17.kindred.v1.LongRunningR\noperations\"(\n\x16\x43\x61ncelOperationRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\"P\n\x17\x43\x61ncelOperationResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\'\n\x15WatchOperationRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\"O\n\x16WatchOperationResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation2\x95\x04\n\x10OperationService\x12N\n\x0bStartRepair\x12\x1e.kindred.v1.StartRepairRequest\x1a\x1f.kindred.v1.StartRepairResponse\x12N\n\x0bStartDelete\x12\x1e.kindred.v1.StartDeleteRequest\x1a\x1f.kindred.v1.StartDeleteResponse\x12Q\n\x0cGetOperation\x12\x1f.kindred.v1.GetOperationRequest\x1a .kindred.v1.GetOperationResponse\x12W\n\x0eListOperations\x12!.kindred.v1.ListOperationsRequest\x1a\".kindred.v1.ListOperationsResponse\x12Z\n\x0f\x43\x61ncelOperation\x12\".kindred.v1.CancelOperationRequest\x1a#.kindred.v1.CancelOperationResponse\x12Y\n\x0eWatchOperation\x12!.kindred.v1.WatchOperationRequest\x1a\".kindred.v1.WatchOperationResponse0\x01\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1akindred/v1/operation.proto\x12\nkindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"v\n\x12StartRepairRequest\x12\x16\n\x06\x62ucket\x18\x01 \x01(\tR\x06\x62ucket\x12\x17\n\x07\x64ry_run\x18\x02 \x01(\x08R\x06\x64ryRun\x12/\n\x14\x62ytes_per_second_max\x18\x03 \x01(\x04R\x11\x62ytesPerSecondMax\"L\n\x13StartRepairResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\x93\x02\n\x12StartDeleteRequest\x12*\n\x05range\x18\x01 \x01(\x0b\x32\x14.kindred.v1.KeyRangeR\x05range\x12!\n\x0cwhole_bucket\x18\x02 \x01(\x08R\x0bwholeBucket\x12\x17\n\x07\x64ry_run\x18\x03 \x01(\x08R\x06\x64ryRun\x12-\n\x13keys_per_second_max\x18\x04 \x01(\rR\x10keysPerSecondMax\x12\x41\n\x0ewritten_before\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\rwrittenBefore\x12\x19\n\x05local\x18\x06 \x01(\x08H\x00R\x05local\x88\x01\x01\x42\x08\n\x06_local\"L\n\x13StartDeleteResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\x8c\x01\n\x13StartBarrierRequest\x12\x16\n\x06region\x18\x01 \x01(\tR\x06region\x12(\n\x10without_node_ids\x18\x02 \x03(\tR\x0ewithoutNodeIds\x12\x33\n\x07timeout\x18\x03 \x01(\x0b\x32\x19.google.protobuf.DurationR\x07timeout\"M\n\x14StartBarrierResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\xf4\x04\n\x0bLongRunning\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n\x04kind\x18\x02 \x01(\tR\x04kind\x12\x33\n\x05state\x18\x03 \x01(\x0e\x32\x1d.kindred.v1.LongRunning.StateR\x05state\x12\x1a\n\x08progress\x18\x04 \x01(\x01R\x08progress\x12\x39\n\nstarted_at\x18\x05 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\tstartedAt\x12;\n\x0b\x66inished_at\x18\x06 \x01(\x0b\x32\x1a.google.protobuf.TimestampR\nfinishedAt\x12\x41\n\x08\x63ounters\x18\x07 \x03(\x0b\x32%.kindred.v1.LongRunning.CountersEntryR\x08\x63ounters\x12,\n\x05\x65rror\x18\x08 \x01(\x0b\x32\x16.kindred.v1.ItemStatusR\x05\x65rror\x12\x17\n\x07node_id\x18\t \x01(\tR\x06nodeId\x12\x16\n\x06\x64\x65tail\x18\n \x01(\tR\x06\x64\x65tail\x12\x17\n\x07\x64ry_run\x18\x0b \x01(\x08R\x06\x64ryRun\x12\x16\n\x06\x62ucket\x18\x0c \x01(\tR\x06\x62ucket\x1a;\n\rCountersEntry\x12\x10\n\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n\x05value\x18\x02 \x01(\x04R\x05value:\x02\x38\x01\"h\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x11\n\rSTATE_RUNNING\x10\x01\x12\x0e\n\nSTATE_DONE\x10\x02\x12\x10\n\x0cSTATE_FAILED\x10\x03\x12\x13\n\x0fSTATE_CANCELLED\x10\x04\"%\n\x13GetOperationRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\"M\n\x14GetOperationResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\":\n\x15ListOperationsRequest\x12!\n\x0crunning_only\x18\x01 \x01(\x08R\x0brunningOnly\"Q\n\x16ListOperationsResponse\x12\x37\n\noperations\x18\x01 \x03(\x0b\x32\x17.kindred.v1.LongRunningR\noperations\"(\n\x16\x43\x61ncelOperationRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\"P\n\x17\x43\x61ncelOperationResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation\"\'\n\x15WatchOperationRequest\x12\x0e\n\x02id\x18\x01 \x01(\tR\x02id\"O\n\x16WatchOperationResponse\x12\x35\n\toperation\x18\x01 \x01(\x0b\x32\x17.kindred.v1.LongRunningR\toperation2\xe8\x04\n\x10OperationService\x12N\n\x0bStartRepair\x12\x1e.kindred.v1.StartRepairRequest\x1a\x1f.kindred.v1.StartRepairResponse\x12N\n\x0bStartDelete\x12\x1e.kindred.v1.StartDeleteRequest\x1a\x1f.kindred.v1.StartDeleteResponse\x12Q\n\x0cStartBarrier\x12\x1f.kindred.v1.StartBarrierRequest\x1a .kindred.v1.StartBarrierResponse\x12Q\n\x0cGetOperation\x12\x1f.kindred.v1.GetOperationRequest\x1a .kindred.v1.GetOperationResponse\x12W\n\x0eListOperations\x12!.kindred.v1.ListOperationsRequest\x1a\".kindred.v1.ListOperationsResponse\x12Z\n\x0f\x43\x61ncelOperation\x12\".kindred.v1.CancelOperationRequest\x1a#.kindred.v1.CancelOperationResponse\x12Y\n\x0eWatchOperation\x12!.kindred.v1.WatchOperationRequest\x1a\".kindred.v1.WatchOperationResponse0\x01\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,36 +36,40 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_LONGRUNNING_COUNTERSENTRY']._loaded_options = None
   _globals['_LONGRUNNING_COUNTERSENTRY']._serialized_options = b'8\001'
-  _globals['_STARTREPAIRREQUEST']._serialized_start=99
-  _globals['_STARTREPAIRREQUEST']._serialized_end=217
-  _globals['_STARTREPAIRRESPONSE']._serialized_start=219
-  _globals['_STARTREPAIRRESPONSE']._serialized_end=295
-  _globals['_STARTDELETEREQUEST']._serialized_start=298
-  _globals['_STARTDELETEREQUEST']._serialized_end=536
-  _globals['_STARTDELETERESPONSE']._serialized_start=538
-  _globals['_STARTDELETERESPONSE']._serialized_end=614
-  _globals['_LONGRUNNING']._serialized_start=617
-  _globals['_LONGRUNNING']._serialized_end=1245
-  _globals['_LONGRUNNING_COUNTERSENTRY']._serialized_start=1080
-  _globals['_LONGRUNNING_COUNTERSENTRY']._serialized_end=1139
-  _globals['_LONGRUNNING_STATE']._serialized_start=1141
-  _globals['_LONGRUNNING_STATE']._serialized_end=1245
-  _globals['_GETOPERATIONREQUEST']._serialized_start=1247
-  _globals['_GETOPERATIONREQUEST']._serialized_end=1284
-  _globals['_GETOPERATIONRESPONSE']._serialized_start=1286
-  _globals['_GETOPERATIONRESPONSE']._serialized_end=1363
-  _globals['_LISTOPERATIONSREQUEST']._serialized_start=1365
-  _globals['_LISTOPERATIONSREQUEST']._serialized_end=1423
-  _globals['_LISTOPERATIONSRESPONSE']._serialized_start=1425
-  _globals['_LISTOPERATIONSRESPONSE']._serialized_end=1506
-  _globals['_CANCELOPERATIONREQUEST']._serialized_start=1508
-  _globals['_CANCELOPERATIONREQUEST']._serialized_end=1548
-  _globals['_CANCELOPERATIONRESPONSE']._serialized_start=1550
-  _globals['_CANCELOPERATIONRESPONSE']._serialized_end=1630
-  _globals['_WATCHOPERATIONREQUEST']._serialized_start=1632
-  _globals['_WATCHOPERATIONREQUEST']._serialized_end=1671
-  _globals['_WATCHOPERATIONRESPONSE']._serialized_start=1673
-  _globals['_WATCHOPERATIONRESPONSE']._serialized_end=1752
-  _globals['_OPERATIONSERVICE']._serialized_start=1755
-  _globals['_OPERATIONSERVICE']._serialized_end=2288
+  _globals['_STARTREPAIRREQUEST']._serialized_start=131
+  _globals['_STARTREPAIRREQUEST']._serialized_end=249
+  _globals['_STARTREPAIRRESPONSE']._serialized_start=251
+  _globals['_STARTREPAIRRESPONSE']._serialized_end=327
+  _globals['_STARTDELETEREQUEST']._serialized_start=330
+  _globals['_STARTDELETEREQUEST']._serialized_end=605
+  _globals['_STARTDELETERESPONSE']._serialized_start=607
+  _globals['_STARTDELETERESPONSE']._serialized_end=683
+  _globals['_STARTBARRIERREQUEST']._serialized_start=686
+  _globals['_STARTBARRIERREQUEST']._serialized_end=826
+  _globals['_STARTBARRIERRESPONSE']._serialized_start=828
+  _globals['_STARTBARRIERRESPONSE']._serialized_end=905
+  _globals['_LONGRUNNING']._serialized_start=908
+  _globals['_LONGRUNNING']._serialized_end=1536
+  _globals['_LONGRUNNING_COUNTERSENTRY']._serialized_start=1371
+  _globals['_LONGRUNNING_COUNTERSENTRY']._serialized_end=1430
+  _globals['_LONGRUNNING_STATE']._serialized_start=1432
+  _globals['_LONGRUNNING_STATE']._serialized_end=1536
+  _globals['_GETOPERATIONREQUEST']._serialized_start=1538
+  _globals['_GETOPERATIONREQUEST']._serialized_end=1575
+  _globals['_GETOPERATIONRESPONSE']._serialized_start=1577
+  _globals['_GETOPERATIONRESPONSE']._serialized_end=1654
+  _globals['_LISTOPERATIONSREQUEST']._serialized_start=1656
+  _globals['_LISTOPERATIONSREQUEST']._serialized_end=1714
+  _globals['_LISTOPERATIONSRESPONSE']._serialized_start=1716
+  _globals['_LISTOPERATIONSRESPONSE']._serialized_end=1797
+  _globals['_CANCELOPERATIONREQUEST']._serialized_start=1799
+  _globals['_CANCELOPERATIONREQUEST']._serialized_end=1839
+  _globals['_CANCELOPERATIONRESPONSE']._serialized_start=1841
+  _globals['_CANCELOPERATIONRESPONSE']._serialized_end=1921
+  _globals['_WATCHOPERATIONREQUEST']._serialized_start=1923
+  _globals['_WATCHOPERATIONREQUEST']._serialized_end=1962
+  _globals['_WATCHOPERATIONRESPONSE']._serialized_start=1964
+  _globals['_WATCHOPERATIONRESPONSE']._serialized_end=2043
+  _globals['_OPERATIONSERVICE']._serialized_start=2046
+  _globals['_OPERATIONSERVICE']._serialized_end=2662
 # @@protoc_insertion_point(module_scope)

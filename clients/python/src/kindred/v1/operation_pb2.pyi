@@ -5,6 +5,7 @@ The client API of Kindred: long-running operations."""
 
 from collections import abc as _abc
 from google.protobuf import descriptor as _descriptor
+from google.protobuf import duration_pb2 as _duration_pb2
 from google.protobuf import message as _message
 from google.protobuf import timestamp_pb2 as _timestamp_pb2
 from google.protobuf.internal import containers as _containers
@@ -86,6 +87,7 @@ class StartDeleteRequest(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     KEYS_PER_SECOND_MAX_FIELD_NUMBER: _builtins.int
     WRITTEN_BEFORE_FIELD_NUMBER: _builtins.int
+    LOCAL_FIELD_NUMBER: _builtins.int
     whole_bucket: _builtins.bool
     """Confirms that you want to delete all keys in the bucket. It must be true if the range has no group, prefix, start
     or end. An empty group is treated as no group. Default: false.
@@ -94,6 +96,11 @@ class StartDeleteRequest(_message.Message):
     """Whether to count the keys without deleting them. Default: false."""
     keys_per_second_max: _builtins.int
     """The maximum number of keys to delete per second. Default: 0, which uses the node's setting."""
+    local: _builtins.bool
+    """Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+    regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+    linearizable bucket or in a cluster without regions. Default: false.
+    """
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
         """The keys to delete. Required."""
@@ -113,12 +120,15 @@ class StartDeleteRequest(_message.Message):
         dry_run: _builtins.bool = ...,
         keys_per_second_max: _builtins.int = ...,
         written_before: _timestamp_pb2.Timestamp | None = ...,
+        local: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["range", b"range", "written_before", b"written_before"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_local", b"_local", "local", b"local", "range", b"range", "written_before", b"written_before"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dry_run", b"dry_run", "keys_per_second_max", b"keys_per_second_max", "range", b"range", "whole_bucket", b"whole_bucket", "written_before", b"written_before"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_local", b"_local", "dry_run", b"dry_run", "keys_per_second_max", b"keys_per_second_max", "local", b"local", "range", b"range", "whole_bucket", b"whole_bucket", "written_before", b"written_before"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__local: _TypeAlias = _typing.Literal["local"]  # noqa: Y015
+    _WhichOneofArgType__local: _TypeAlias = _typing.Literal["_local", b"_local"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__local) -> _WhichOneofReturnType__local | None: ...
 
 Global___StartDeleteRequest: _TypeAlias = StartDeleteRequest  # noqa: Y015
 
@@ -145,6 +155,67 @@ class StartDeleteResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StartDeleteResponse: _TypeAlias = StartDeleteResponse  # noqa: Y015
+
+@_typing.final
+class StartBarrierRequest(_message.Message):
+    """A request to start a barrier."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGION_FIELD_NUMBER: _builtins.int
+    WITHOUT_NODE_IDS_FIELD_NUMBER: _builtins.int
+    TIMEOUT_FIELD_NUMBER: _builtins.int
+    region: _builtins.str
+    """The region that must catch up. Required."""
+    @_builtins.property
+    def without_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
+        each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
+        and promises nothing about the skipped members' own data. Default: none.
+        """
+
+    @_builtins.property
+    def timeout(self) -> _duration_pb2.Duration:
+        """How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes."""
+
+    def __init__(
+        self,
+        *,
+        region: _builtins.str = ...,
+        without_node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        timeout: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["timeout", b"timeout"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["region", b"region", "timeout", b"timeout", "without_node_ids", b"without_node_ids"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartBarrierRequest: _TypeAlias = StartBarrierRequest  # noqa: Y015
+
+@_typing.final
+class StartBarrierResponse(_message.Message):
+    """The result of starting a barrier."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OPERATION_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def operation(self) -> Global___LongRunning:
+        """The new operation."""
+
+    def __init__(
+        self,
+        *,
+        operation: Global___LongRunning | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["operation", b"operation"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StartBarrierResponse: _TypeAlias = StartBarrierResponse  # noqa: Y015
 
 @_typing.final
 class LongRunning(_message.Message):
@@ -218,7 +289,7 @@ class LongRunning(_message.Message):
     id: _builtins.str
     """The ID of the operation, which is unique on its node."""
     kind: _builtins.str
-    """The kind of operation: `repair` or `delete`."""
+    """The kind of operation: `repair`, `delete` or `barrier`."""
     state: Global___LongRunning.State.ValueType
     """The state of the operation."""
     progress: _builtins.float
@@ -249,6 +320,10 @@ class LongRunning(_message.Message):
 
         A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
         changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+
+        A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+        A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+        counts how often the barrier started over because the cluster map changed or a member restarted.
         """
 
     @_builtins.property

@@ -46,6 +46,11 @@ class OperationServiceStub:
                 request_serializer=kindred_dot_v1_dot_operation__pb2.StartDeleteRequest.SerializeToString,
                 response_deserializer=kindred_dot_v1_dot_operation__pb2.StartDeleteResponse.FromString,
                 _registered_method=True)
+        self.StartBarrier = channel.unary_unary(
+                '/kindred.v1.OperationService/StartBarrier',
+                request_serializer=kindred_dot_v1_dot_operation__pb2.StartBarrierRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_operation__pb2.StartBarrierResponse.FromString,
+                _registered_method=True)
         self.GetOperation = channel.unary_unary(
                 '/kindred.v1.OperationService/GetOperation',
                 request_serializer=kindred_dot_v1_dot_operation__pb2.GetOperationRequest.SerializeToString,
@@ -87,6 +92,16 @@ class OperationServiceServicer:
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
         survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
         already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StartBarrier(self, request, context):
+        """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+        every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+        run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+        is unreachable, the operation fails, and its error names the member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -134,6 +149,11 @@ def add_OperationServiceServicer_to_server(servicer, server):
                     servicer.StartDelete,
                     request_deserializer=kindred_dot_v1_dot_operation__pb2.StartDeleteRequest.FromString,
                     response_serializer=kindred_dot_v1_dot_operation__pb2.StartDeleteResponse.SerializeToString,
+            ),
+            'StartBarrier': grpc.unary_unary_rpc_method_handler(
+                    servicer.StartBarrier,
+                    request_deserializer=kindred_dot_v1_dot_operation__pb2.StartBarrierRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_operation__pb2.StartBarrierResponse.SerializeToString,
             ),
             'GetOperation': grpc.unary_unary_rpc_method_handler(
                     servicer.GetOperation,
@@ -212,6 +232,33 @@ class OperationService:
             '/kindred.v1.OperationService/StartDelete',
             kindred_dot_v1_dot_operation__pb2.StartDeleteRequest.SerializeToString,
             kindred_dot_v1_dot_operation__pb2.StartDeleteResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StartBarrier(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kindred.v1.OperationService/StartBarrier',
+            kindred_dot_v1_dot_operation__pb2.StartBarrierRequest.SerializeToString,
+            kindred_dot_v1_dot_operation__pb2.StartBarrierResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -46,6 +46,12 @@ class OperationServiceStub:
     survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
     already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
     """
+    StartBarrier: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]
+    """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+    every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+    run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+    is unreachable, the operation fails, and its error names the member.
+    """
     GetOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]
     """Returns one operation."""
     ListOperations: _grpc.UnaryUnaryMultiCallable[_operation_pb2.ListOperationsRequest, _operation_pb2.ListOperationsResponse]
@@ -75,6 +81,12 @@ class OperationServiceAsyncStub(OperationServiceStub):
     """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
     survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
     already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+    """
+    StartBarrier: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]  # type: ignore[assignment]
+    """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+    every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+    run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+    is unreachable, the operation fails, and its error names the member.
     """
     GetOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]  # type: ignore[assignment]
     """Returns one operation."""
@@ -114,6 +126,18 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         """Starts deleting all keys in a range. The operation deletes only the versions that it reads, so concurrent writes
         survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
         already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
+        """
+
+    @_abc_1.abstractmethod
+    def StartBarrier(
+        self,
+        request: _operation_pb2.StartBarrierRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_operation_pb2.StartBarrierResponse, _abc.Awaitable[_operation_pb2.StartBarrierResponse]]:
+        """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+        every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+        run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+        is unreachable, the operation fails, and its error names the member.
         """
 
     @_abc_1.abstractmethod

@@ -79,7 +79,7 @@ class Node(_message.Message):
     address: _builtins.str
     """The gRPC address for clients, as `host:port`."""
     datacenter: _builtins.str
-    """The data center of the node. It is empty if none is configured."""
+    """The region of the node. It is empty if the cluster has no regions."""
     zone: _builtins.str
     """The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
     different zones if there are enough zones.
@@ -225,22 +225,97 @@ class GetTopologyResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     TOPOLOGY_FIELD_NUMBER: _builtins.int
+    REGION_STATUS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def topology(self) -> Global___Topology:
         """The current topology."""
+
+    @_builtins.property
+    def region_status(self) -> Global___RegionStatus:
+        """The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+        constantly, so `WatchTopology` doesn't report it.
+        """
 
     def __init__(
         self,
         *,
         topology: Global___Topology | None = ...,
+        region_status: Global___RegionStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["topology", b"topology"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "region_status", b"region_status", "topology", b"topology"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["topology", b"topology"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "region_status", b"region_status", "topology", b"topology"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__region_status: _TypeAlias = _typing.Literal["region_status"]  # noqa: Y015
+    _WhichOneofArgType__region_status: _TypeAlias = _typing.Literal["_region_status", b"_region_status"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region_status) -> _WhichOneofReturnType__region_status | None: ...
+
+Global___GetTopologyResponse: _TypeAlias = GetTopologyResponse  # noqa: Y015
+
+@_typing.final
+class RegionStatus(_message.Message):
+    """A node's region, and how far the node may be behind the other regions."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REGION_FIELD_NUMBER: _builtins.int
+    LAGS_FIELD_NUMBER: _builtins.int
+    READY_FIELD_NUMBER: _builtins.int
+    region: _builtins.str
+    """The region of the node."""
+    ready: _builtins.bool
+    """Whether the node is ready for requests, as its readiness check reports."""
+    @_builtins.property
+    def lags(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegionLag]:
+        """One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
+        covers all writes at quorum levels. The list is empty if the node stores no keys.
+        """
+
+    def __init__(
+        self,
+        *,
+        region: _builtins.str = ...,
+        lags: _abc.Iterable[Global___RegionLag] | None = ...,
+        ready: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["lags", b"lags", "ready", b"ready", "region", b"region"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___GetTopologyResponse: _TypeAlias = GetTopologyResponse  # noqa: Y015
+Global___RegionStatus: _TypeAlias = RegionStatus  # noqa: Y015
+
+@_typing.final
+class RegionLag(_message.Message):
+    """An upper bound on how far a node is behind a region."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_REGION_FIELD_NUMBER: _builtins.int
+    LAG_FIELD_NUMBER: _builtins.int
+    from_region: _builtins.str
+    """The source region."""
+    @_builtins.property
+    def lag(self) -> _duration_pb2.Duration:
+        """For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
+        this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
+        yet, for example after a restart. Treat an unset value as infinite.
+        """
+
+    def __init__(
+        self,
+        *,
+        from_region: _builtins.str = ...,
+        lag: _duration_pb2.Duration | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["lag", b"lag"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_region", b"from_region", "lag", b"lag"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegionLag: _TypeAlias = RegionLag  # noqa: Y015
 
 @_typing.final
 class WatchTopologyRequest(_message.Message):
@@ -355,24 +430,30 @@ class ReplicaPlace(_message.Message):
     NODE_ID_FIELD_NUMBER: _builtins.int
     HOME_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """The ID of the node."""
     home: _builtins.bool
     """Whether the node is one of the key's N replicas. It is false for a fallback node."""
     state: Global___NodeState.ValueType
     """The state of the node as the responding node sees it."""
+    region: _builtins.str
+    """The node's region. It is unset if the cluster has no regions."""
     def __init__(
         self,
         *,
         node_id: _builtins.str = ...,
         home: _builtins.bool = ...,
         state: Global___NodeState.ValueType = ...,
+        region: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["home", b"home", "node_id", b"node_id", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "home", b"home", "node_id", b"node_id", "region", b"region", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
+    _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___ReplicaPlace: _TypeAlias = ReplicaPlace  # noqa: Y015
 
@@ -383,20 +464,29 @@ class GetPlacementRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     BUCKET_FIELD_NUMBER: _builtins.int
+    ALL_REGIONS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     """The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
     bucket.
+    """
+    all_regions: _builtins.bool
+    """Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+    region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+    bucket always covers all regions. Default: false.
     """
     def __init__(
         self,
         *,
         bucket: _builtins.str = ...,
+        all_regions: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions", "all_regions", b"all_regions"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions", "all_regions", b"all_regions", "bucket", b"bucket"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__all_regions: _TypeAlias = _typing.Literal["all_regions"]  # noqa: Y015
+    _WhichOneofArgType__all_regions: _TypeAlias = _typing.Literal["_all_regions", b"_all_regions"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__all_regions) -> _WhichOneofReturnType__all_regions | None: ...
 
 Global___GetPlacementRequest: _TypeAlias = GetPlacementRequest  # noqa: Y015
 
@@ -416,17 +506,17 @@ class GetPlacementResponse(_message.Message):
     """The map version that this table is based on."""
     hash: _builtins.str
     """The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-    node.
+    node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
     """
     partition_bits: _builtins.int
     """The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
     2^`partition_bits` partitions.
     """
     replication: _builtins.int
-    """The replication factor (N), at least 1."""
+    """The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlacementNode]:
-        """All nodes, sorted by ID."""
+        """All nodes in the regions that the table covers, sorted by ID."""
 
     @_builtins.property
     def homes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
@@ -460,20 +550,26 @@ class PlacementNode(_message.Message):
 
     ID_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The node's configured ID."""
     address: _builtins.str
     """The gRPC address for clients, as `host:port`."""
+    region: _builtins.str
+    """The node's region. It is unset if the cluster has no regions."""
     def __init__(
         self,
         *,
         id: _builtins.str = ...,
         address: _builtins.str = ...,
+        region: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "id", b"id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "address", b"address", "id", b"id", "region", b"region"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
+    _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___PlacementNode: _TypeAlias = PlacementNode  # noqa: Y015

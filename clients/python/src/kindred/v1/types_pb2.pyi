@@ -46,11 +46,16 @@ class _ConsistencyLevelEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Cons
     CONSISTENCY_LEVEL_ALL: _ConsistencyLevel.ValueType  # 6
     """All N replicas."""
     CONSISTENCY_LEVEL_LOCAL_ONE: _ConsistencyLevel.ValueType  # 7
-    """One replica in the coordinator's data center."""
+    """One of the local replicas."""
     CONSISTENCY_LEVEL_LOCAL_QUORUM: _ConsistencyLevel.ValueType  # 8
-    """A majority of the replicas in the coordinator's data center."""
+    """A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+    don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+    set `ReadOptions.min_context`.
+    """
     CONSISTENCY_LEVEL_EACH_QUORUM: _ConsistencyLevel.ValueType  # 9
-    """A majority of the replicas in every data center."""
+    """A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+    with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
+    """
     CONSISTENCY_LEVEL_LINEARIZABLE: _ConsistencyLevel.ValueType  # 10
     """The operation takes effect at a single instant between its request and its response. Every operation in a
     linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
@@ -67,8 +72,10 @@ class ConsistencyLevel(_ConsistencyLevel, metaclass=_ConsistencyLevelEnumTypeWra
     both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
     (`INVALID_REQUEST`).
 
-    Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
-    `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
+    In a cluster with regions, N is the total over all regions. The region of a request is that of the node that the
+    client called. The request's local replicas are the key's replicas in that region, or all of its replicas if the
+    region has none. In a cluster without regions, `LOCAL_ONE` is the same as `ONE`, and both `LOCAL_QUORUM` and
+    `EACH_QUORUM` are the same as `QUORUM`.
     """
 
 CONSISTENCY_LEVEL_UNSPECIFIED: ConsistencyLevel.ValueType  # 0
@@ -90,11 +97,16 @@ later read never returns an older state.
 CONSISTENCY_LEVEL_ALL: ConsistencyLevel.ValueType  # 6
 """All N replicas."""
 CONSISTENCY_LEVEL_LOCAL_ONE: ConsistencyLevel.ValueType  # 7
-"""One replica in the coordinator's data center."""
+"""One of the local replicas."""
 CONSISTENCY_LEVEL_LOCAL_QUORUM: ConsistencyLevel.ValueType  # 8
-"""A majority of the replicas in the coordinator's data center."""
+"""A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+set `ReadOptions.min_context`.
+"""
 CONSISTENCY_LEVEL_EACH_QUORUM: ConsistencyLevel.ValueType  # 9
-"""A majority of the replicas in every data center."""
+"""A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
+"""
 CONSISTENCY_LEVEL_LINEARIZABLE: ConsistencyLevel.ValueType  # 10
 """The operation takes effect at a single instant between its request and its response. Every operation in a
 linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
@@ -932,9 +944,9 @@ class ReadOptions(_message.Message):
     min_context: _builtins.bytes
     """A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
     covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
-    The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
-    `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
-    requirement.
+    The server queries additional replicas until it finds those writes, first in its own region and then in the others.
+    If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
+    state. Default: empty, which imposes no requirement.
     """
     on_conflict: Global___ConflictMode.ValueType
     """What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`."""
@@ -1043,6 +1055,7 @@ class ReadReport(_message.Message):
     REPAIR_STARTED_FIELD_NUMBER: _builtins.int
     COORDINATOR_FIELD_NUMBER: _builtins.int
     TOPOLOGY_EPOCH_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     achieved: Global___ConsistencyLevel.ValueType
     """The consistency level that was met: the requested level, the bucket's default, or one of the levels in
     `ReadOptions.fallback`. It is unspecified if the request asked for an explicit number of replicas.
@@ -1059,6 +1072,10 @@ class ReadReport(_message.Message):
     """The ID of the node that coordinated the read."""
     topology_epoch: _builtins.int
     """The map version that determined which replicas were queried."""
+    region: _builtins.str
+    """The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+    cluster has no regions or the bucket is linearizable.
+    """
     def __init__(
         self,
         *,
@@ -1069,12 +1086,15 @@ class ReadReport(_message.Message):
         repair_started: _builtins.bool = ...,
         coordinator: _builtins.str = ...,
         topology_epoch: _builtins.int = ...,
+        region: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["achieved", b"achieved", "coordinator", b"coordinator", "repair_started", b"repair_started", "replicas_agreed", b"replicas_agreed", "replicas_answered", b"replicas_answered", "replicas_asked", b"replicas_asked", "topology_epoch", b"topology_epoch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "achieved", b"achieved", "coordinator", b"coordinator", "region", b"region", "repair_started", b"repair_started", "replicas_agreed", b"replicas_agreed", "replicas_answered", b"replicas_answered", "replicas_asked", b"replicas_asked", "topology_epoch", b"topology_epoch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
+    _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___ReadReport: _TypeAlias = ReadReport  # noqa: Y015
 
@@ -1091,6 +1111,7 @@ class WriteReport(_message.Message):
     REPLAYED_FIELD_NUMBER: _builtins.int
     COORDINATOR_FIELD_NUMBER: _builtins.int
     TOPOLOGY_EPOCH_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     achieved: Global___ConsistencyLevel.ValueType
     """The consistency level that was met: the requested level or the bucket's default. It is unspecified if the request
     asked for an explicit number of replicas.
@@ -1111,6 +1132,10 @@ class WriteReport(_message.Message):
     """The ID of the node that coordinated the write."""
     topology_epoch: _builtins.int
     """The map version that determined which replicas received the write."""
+    region: _builtins.str
+    """The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+    cluster has no regions or the bucket is linearizable.
+    """
     def __init__(
         self,
         *,
@@ -1121,12 +1146,15 @@ class WriteReport(_message.Message):
         replayed: _builtins.bool = ...,
         coordinator: _builtins.str = ...,
         topology_epoch: _builtins.int = ...,
+        region: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "region", b"region"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["achieved", b"achieved", "acked", b"acked", "coordinator", b"coordinator", "hinted", b"hinted", "replayed", b"replayed", "synced", b"synced", "topology_epoch", b"topology_epoch"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "achieved", b"achieved", "acked", b"acked", "coordinator", b"coordinator", "hinted", b"hinted", "region", b"region", "replayed", b"replayed", "synced", b"synced", "topology_epoch", b"topology_epoch"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
+    _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___WriteReport: _TypeAlias = WriteReport  # noqa: Y015
 
@@ -1149,6 +1177,7 @@ class ErrorDetail(_message.Message):
     TOPOLOGY_EPOCH_FIELD_NUMBER: _builtins.int
     CONTEXT_FIELD_NUMBER: _builtins.int
     FIELD_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
     reason: Global___ErrorReason.ValueType
     """The cause of the failure."""
     write_outcome: Global___WriteOutcome.ValueType
@@ -1175,6 +1204,10 @@ class ErrorDetail(_message.Message):
     `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
     empty.
     """
+    region: _builtins.str
+    """The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+    `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+    """
     @_builtins.property
     def retry_after(self) -> _duration_pb2.Duration:
         """How long to wait before retrying. The server also sends it in the `grpc-retry-pushback-ms` trailer. This field is
@@ -1199,12 +1232,15 @@ class ErrorDetail(_message.Message):
         topology_epoch: _builtins.int = ...,
         context: _builtins.bytes = ...,
         field: _builtins.str = ...,
+        region: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["retry_after", b"retry_after"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "region", b"region", "retry_after", b"retry_after"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alive", b"alive", "answered", b"answered", "context", b"context", "failures", b"failures", "field", b"field", "reason", b"reason", "required", b"required", "retry_after", b"retry_after", "safe_to_retry", b"safe_to_retry", "topology_epoch", b"topology_epoch", "write_outcome", b"write_outcome"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region", b"_region", "alive", b"alive", "answered", b"answered", "context", b"context", "failures", b"failures", "field", b"field", "reason", b"reason", "region", b"region", "required", b"required", "retry_after", b"retry_after", "safe_to_retry", b"safe_to_retry", "topology_epoch", b"topology_epoch", "write_outcome", b"write_outcome"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__region: _TypeAlias = _typing.Literal["region"]  # noqa: Y015
+    _WhichOneofArgType__region: _TypeAlias = _typing.Literal["_region", b"_region"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__region) -> _WhichOneofReturnType__region | None: ...
 
 Global___ErrorDetail: _TypeAlias = ErrorDetail  # noqa: Y015
 

@@ -32,6 +32,7 @@ class WatchRequest(_message.Message):
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
     INCLUDE_CURRENT_FIELD_NUMBER: _builtins.int
     OMIT_DATA_FIELD_NUMBER: _builtins.int
+    CONSISTENCY_FIELD_NUMBER: _builtins.int
     resume_token: _builtins.bytes
     """The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
     from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
@@ -43,6 +44,12 @@ class WatchRequest(_message.Message):
     """
     omit_data: _builtins.bool
     """Whether to omit `Value.data`. Default: false."""
+    consistency: _types_pb2.ConsistencyLevel.ValueType
+    """The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+    `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+    only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+    Default: `Bucket.default_read`.
+    """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
         """Watches one key."""
@@ -61,13 +68,19 @@ class WatchRequest(_message.Message):
         resume_token: _builtins.bytes = ...,
         include_current: _builtins.bool = ...,
         omit_data: _builtins.bool = ...,
+        consistency: _types_pb2.ConsistencyLevel.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "range", b"range", "target", b"target"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_consistency", b"_consistency", "consistency", b"consistency", "key", b"key", "range", b"range", "target", b"target"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["include_current", b"include_current", "key", b"key", "omit_data", b"omit_data", "range", b"range", "resume_token", b"resume_token", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_consistency", b"_consistency", "consistency", b"consistency", "include_current", b"include_current", "key", b"key", "omit_data", b"omit_data", "range", b"range", "resume_token", b"resume_token", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__consistency: _TypeAlias = _typing.Literal["consistency"]  # noqa: Y015
+    _WhichOneofArgType__consistency: _TypeAlias = _typing.Literal["_consistency", b"_consistency"]  # noqa: Y015
     _WhichOneofReturnType_target: _TypeAlias = _typing.Literal["key", "range"]  # noqa: Y015
     _WhichOneofArgType_target: _TypeAlias = _typing.Literal["target", b"target"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__consistency) -> _WhichOneofReturnType__consistency | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_target) -> _WhichOneofReturnType_target | None: ...
 
 Global___WatchRequest: _TypeAlias = WatchRequest  # noqa: Y015
@@ -91,8 +104,8 @@ class WatchResponse(_message.Message):
     synced: _builtins.bool
     """Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
     you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-    that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-    reads or is delivered by the watch.
+    that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+    earlier write either appears in those reads or is delivered by the watch.
     """
     resume_token: _builtins.bytes
     """A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas

@@ -1,0 +1,216 @@
+"""Learns the region of each endpoint, and keeps a client that has a region within it."""
+
+from __future__ import annotations
+
+import math
+import re
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+import grpc
+
+from kindred import _fork
+from kindred._channels import Channel, Transport, log
+from kindred._checks import check, check_function, wrong_type
+from kindred._failover_policy import FailoverPolicy, NodeHealth
+from kindred._failure import Failure, from_rpc_error
+from kindred._steps import Call, Sleep, Steps
+from kindred.errors import InvalidRequestError, KindredError, Outcome
+from kindred.v1.topology_pb2 import GetTopologyRequest, GetTopologyResponse
+
+if TYPE_CHECKING:
+    from kindred._endpoints import Endpoints
+
+_PROBE_INTERVAL_S = 0.5
+_PROBE_TIMEOUT_S = 1.0
+_POLL_S = 0.01
+
+
+class Regions:
+    """The regions of a client's endpoints. A client that has a region probes them on a background thread."""
+
+    def __init__(self, endpoints: Endpoints) -> None:
+        self.policy: FailoverPolicy | None = None
+        self.seen = False
+        """True if an update's read has shown that the cluster has regions."""
+        self.on_switch: set[Callable[[], object]] = set()
+        """The functions that drop whatever belongs to the previous region."""
+        self._endpoints = endpoints
+        self._region_of: dict[str, str] = {}
+        """The region of each known address. It is empty for a node of a cluster without regions."""
+        self._problems: dict[str, str] = {}
+        self._lock = threading.Lock()
+        self._closed = threading.Event()
+        self._start: Callable[[], object] | None = None
+
+    def restrict(
+        self,
+        region: str | None,
+        failover: Sequence[str],
+        notify: Callable[[str, str], object] | None,
+        transport: Transport,
+    ) -> None:
+        """Applies the client's options. Probing starts with the first operation."""
+        if isinstance(failover, str):
+            raise wrong_type("failover", "a list of regions", failover)
+        if notify is not None:
+            check_function("on_region_change", notify)
+        if region is None:
+            if failover:
+                raise InvalidRequestError("failover requires a region")
+            return
+        names = [region, *failover]
+        for name in names:
+            check("region", name)
+            if not re.fullmatch(r"[\w.-]+", name) or names.count(name) > 1:
+                raise InvalidRequestError(
+                    "region and failover must be distinct region names, such as eu and us"
+                )
+        policy = self.policy = FailoverPolicy(names)
+        self._endpoints.active = []
+
+        def start() -> None:
+            listed = self._endpoints.addresses[: self._endpoints.configured]
+            channels = {address: transport.open(grpc, address) for address in listed}
+            _fork.start_thread(lambda: self._monitor(policy, channels, transport, notify))
+
+        self._start = start
+
+    def close(self) -> None:
+        self._closed.set()
+
+    def allows(self, endpoint: int) -> bool:
+        """Returns False if the client is using a region that the endpoint isn't in."""
+        return self.policy is None or self._of(endpoint) == self.policy.region
+
+    def wait(self, timeout: float, outcome: Outcome = Outcome.NONE) -> Steps[None]:
+        """Waits while the client is learning the regions or is about to switch.
+
+        Raises an error with `outcome` if the region has no endpoint. After one success, it never raises.
+        """
+        if self.policy is None:
+            return
+        with self._lock:
+            if self._start is not None and not self._closed.is_set():
+                self._start()
+                self._start = None
+        endpoints = self._endpoints
+        listed = endpoints.addresses[: endpoints.configured]
+        # Leave some time for an attempt.
+        deadline = time.monotonic() + timeout - min(timeout / 2, 1.0)
+        while time.monotonic() < deadline and not self._closed.is_set():
+            with self._lock:
+                learning = not endpoints.active and any(each not in self._region_of for each in listed)
+                if not learning and not self.policy.switching:
+                    break
+            yield Sleep(_POLL_S)
+        if not endpoints.active:
+            known = {**self._problems, **self._region_of}
+            found = "; ".join(f"{each}: {known.get(each, 'no response') or 'no region'}" for each in listed)
+            message = f'no endpoint is in region "{self.policy.region}" ({found})'
+            raise KindredError(message, code=grpc.StatusCode.UNAVAILABLE, outcome=outcome)
+
+    @contextmanager
+    def interrupting(self, endpoint: int, cancel: Callable[[], object]) -> Iterator[None]:
+        """Cancels a stream when the client leaves the endpoint's region."""
+        self.on_switch.add(cancel)
+        try:
+            if not self.allows(endpoint):
+                cancel()
+            yield
+        finally:
+            self.on_switch.discard(cancel)
+
+    def near(self, origin: int, wanted: int, timeout: float) -> Steps[int]:
+        """Returns where to retry a CRDT update that `origin` may have applied.
+
+        Another region could count it twice, so the result is `wanted` only if that endpoint is known to be in
+        the same region, or if the cluster has no regions.
+        """
+        endpoints = self._endpoints
+        if wanted == origin:
+            return origin
+        if not self._of(wanted):
+            reply = yield Call("GetTopology", GetTopologyRequest(), wanted, timeout)
+            health = self._learn(endpoints.addresses[wanted], reply)
+            if health is not None and not health.region:
+                return wanted
+        region = self._of(origin)
+        others = [wanted, *filter(endpoints.is_ready, range(endpoints.configured))]
+        return next(
+            (each for each in others if region and each != origin and self._of(each) == region), origin
+        )
+
+    def _of(self, endpoint: int) -> str:
+        return self._region_of.get(self._endpoints.addresses[endpoint], "")
+
+    def _monitor(
+        self,
+        policy: FailoverPolicy,
+        channels: dict[str, Channel],
+        transport: Transport,
+        notify: Callable[[str, str], object] | None,
+    ) -> None:
+        # Without failover, only the regions matter, and a node's region never changes.
+        while due := [each for each in channels if policy.regions[1:] or not self._region_of.get(each)]:
+            try:
+                nodes = self._probe({address: channels[address] for address in due}, transport)
+                with self._lock:
+                    before = policy.region
+                    policy.observe(time.monotonic(), nodes)
+                    self._publish()
+                if policy.region != before and not self._closed.is_set():
+                    for drop in self.on_switch.copy():
+                        drop()
+                    if notify is not None:
+                        notify(before, policy.region)
+            except Exception:
+                # The program's token function or callback has raised. Failover must keep working.
+                log.exception("Checking the regions of a Kindred cluster failed")
+            if self._closed.wait(_PROBE_INTERVAL_S):
+                break
+        for channel in channels.values():
+            channel.raw.close()
+
+    def _probe(self, channels: dict[str, Channel], transport: Transport) -> list[NodeHealth]:
+        request, metadata = GetTopologyRequest(), transport.metadata
+        calls = {
+            address: channel.methods["GetTopology"].future(request, _PROBE_TIMEOUT_S, metadata)
+            for address, channel in channels.items()
+        }
+        nodes = []
+        while calls:
+            time.sleep(_POLL_S)
+            for address in [each for each, call in calls.items() if call.done()]:
+                call = calls.pop(address)
+                nodes.append(
+                    self._learn(address, from_rpc_error(call) if call.exception() else call.result())
+                )
+        return [node for node in nodes if node is not None]
+
+    def _publish(self) -> None:
+        endpoints = self._endpoints
+        endpoints.active = [*filter(self.allows, range(endpoints.configured))] or endpoints.active
+
+    def _learn(self, address: str, reply: GetTopologyResponse | Failure) -> NodeHealth | None:
+        if isinstance(reply, Failure):
+            if reply.code is not grpc.StatusCode.UNIMPLEMENTED:
+                self._problems[address] = reply.message
+                return None
+            reply = GetTopologyResponse()
+        status = reply.region_status
+        with self._lock:
+            for node in reply.topology.nodes:
+                # What an endpoint says about itself takes precedence, because nodes may advertise addresses
+                # such as 127.0.0.1.
+                if node.datacenter and not self._region_of.get(node.address):
+                    self._region_of[node.address] = node.datacenter
+            self._region_of[address] = status.region
+            self._publish()
+        lags = [
+            each.lag.ToMilliseconds() / 1000 if each.HasField("lag") else math.inf for each in status.lags
+        ]
+        return NodeHealth(status.region, status.ready, max(lags, default=0.0))
