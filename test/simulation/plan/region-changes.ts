@@ -35,16 +35,18 @@ function addRegion(random: SeededRandom): StoryPlan {
   const isNamed = random.percent(50);
   const atMs = random.between(300, 1_000);
   const copies = { default: { eu: 3, us }, lww: { eu: 2, us: 1 } };
+  // One new node can't copy anything, although its neighbors reach all members.
+  const stall = { atMs: 0, afterMapMs: 0, kind: 'partition', from: ['n4'], to: scene.nodesIn('eu'), direction: 'both', forMs: 5_000 } as const;
   const add = { atMs, kind: 'add-region', nodes, copies } as const;
   return {
     scene,
-    faults: faultsOf(scene),
+    faults: isNamed && random.percent(60) ? [stall] : faultsOf(scene),
     clients: clientsOf(scene),
     reconfiguration: operatorOf(
       isNamed ? [add] : [{ atMs: 0, kind: 'name-region', region: 'eu' }, add],
       nodes,
     ),
-    regions: { ...(!isNamed && { copies: undefined }), barriers: [{ atMs, region: 'us' }] },
+    regions: { ...(!isNamed && { copies: undefined }), barriers: scene.barriers('us', atMs) },
   };
 }
 
@@ -78,29 +80,22 @@ function changeCopies(random: SeededRandom): StoryPlan {
 
 /** A region is removed while it takes local writes, some of which its relays fail to deliver. */
 function removeRegion(random: SeededRandom): StoryPlan {
-  const scene = new Scene(random, random.pick([twoRegions, smallSecondRegion]), spanMs);
+  const isStranded = random.percent(60);
+  const lonely = shapeOf({ eu: 3, us: 2 }, { eu: 1, us: 2 }, { eu: 3, us: 2 });
+  const scene = new Scene(random, isStranded ? lonely : random.pick([twoRegions, smallSecondRegion]), spanMs);
   const atMs = random.between(1_000, 2_000);
-  const [us, eu] = [scene.nodesIn('us'), scene.nodesIn('eu')];
-  // Keys that are written once, so that a later write can't bring along a lost one.
-  const writer = {
-    profile: 'blind',
-    home: 'us',
-    levels: 'local',
-    movePercent: 0,
-    operations: 40,
-    spanMs: 4_000,
-  } as const;
-  const resets = Array.from({ length: 4 }, () => scene.resets(us, eu, atMs + random.between(-500, 1_500)));
+  const us = scene.nodesIn('us');
+  // The only replica that some keys have in `eu` gets nothing from `us` for as long as the change would take.
+  const stranded: readonly Timed[] = [
+    { atMs: 0, kind: 'partition', from: ['n3'], to: us, direction: 'both', forMs: 10_000 },
+    ...scene.resets(['n3'], us, 9_900),
+  ];
+  const writer = { profile: 'blind', home: 'us', levels: 'local', movePercent: 0, spanMs: 3_000 } as const;
   return {
     scene,
-    faults: [...faultsOf(scene), ...resets.flat(), scene.cut('us', 200, atMs - 200)],
-    clients: [
-      ...clientsOf(scene).slice(0, 4),
-      scene.client({ ...writer, keys: keysOf('default', 12, 'once-') }),
-    ],
+    faults: isStranded ? stranded : [...faultsOf(scene), scene.cut('us', 200, atMs - 200)],
+    clients: [...clientsOf(scene).slice(0, 4), scene.client({ ...writer, keys: keysOf('default', 8, 'once-') })],
     reconfiguration: operatorOf([{ atMs, kind: 'remove-region', region: 'us', lost: false }]),
-    // Without anti-entropy, only the change itself can save those writes.
-    repair: { comparisonMs: 5_000 },
   };
 }
 

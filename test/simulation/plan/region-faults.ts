@@ -70,13 +70,13 @@ function cuts(random: SeededRandom): StoryPlan {
 /** Nothing fails and no client retries, so each write crosses into each region once. */
 function noFaults(random: SeededRandom): StoryPlan {
   const scene = new Scene(random, random.pick(shapes), 2_500);
-  const clients = [...scene.clients(4, { profile: 'merger' }), ...scene.clients(2, { profile: 'blind' })];
+  // A write that is about to miss its deadline may bypass the relay.
+  const patient = { writeTimeoutMs: 2_000 };
   return {
     scene,
     isCalm: true,
     faults: [],
-    // A write that is about to miss its deadline may bypass the relay.
-    clients: clients.map((client) => ({ ...client, writeTimeoutMs: 2_000 })),
+    clients: [...scene.clients(4, { ...patient, profile: 'merger' }), ...scene.clients(2, { ...patient, profile: 'blind' })],
     regions: { isLocallyCalm: true, countsWanCopies: true, delayMs: random.pick([40, 75, 150]) },
   };
 }
@@ -108,7 +108,7 @@ function longCut(random: SeededRandom): StoryPlan {
   const scene = new Scene(random, random.pick([smallSecondRegion, withTiebreaker]), 6_000);
   const graceMs = 12_000;
   const atMs = random.between(1_500, 2_500);
-  const forMs = graceMs + random.between(8_000, 11_000);
+  const forMs = graceMs + random.between(10_000, 12_000);
   const keys = keysOf('default', 8);
   const local = { keys, levels: 'local', movePercent: 0 } as const;
   const endMs = atMs + forMs;
@@ -121,7 +121,9 @@ function longCut(random: SeededRandom): StoryPlan {
       ...scene.resets(scene.nodesIn('us'), scene.nodesIn('eu'), endMs - 50),
     ],
     clients: [
-      scene.client({ ...local, profile: 'blind', spanMs: atMs }),
+      scene.client({ ...local, profile: 'blind', home: 'eu', spanMs: atMs }),
+      // The region `us` has no copies of these keys, so it must not fall back to hints.
+      scene.client({ ...local, profile: 'blind', home: 'us', keys: keysOf('short-lived', 2), operations: 15 }),
       ...scene.clients(2, { ...local, profile: 'deleter', home: 'eu', operations: 40 }),
       scene.client({ ...local, profile: 'deleter', home: 'us', keys: keys.slice(0, 2) }),
       scene.client({ keys, profile: 'reader', levels: 'local', movePercent: 50, spanMs: endMs + 5_000 }),
@@ -151,34 +153,25 @@ function emptyRegion(random: SeededRandom): StoryPlan {
 
 /** A replica's records rot when its region has writes that the other regions lack, and its neighbors are slower than they are. */
 function rot(random: SeededRandom): StoryPlan {
-  const scene = new Scene(
-    random,
-    random.pick([shapeOf({ eu: 2, us: 3 }, { eu: 2, us: 3 }), twoRegions]),
-    5_000,
-  );
-  const [node, neighbor] = scene.nodesIn('eu') as [string, string];
-  const atMs = random.between(2_000, 3_000);
-  const isolated = [node, ...scene.nodesIn('eu').slice(2), ...scene.nodesIn('us')];
-  const local = { home: 'eu', levels: 'local', movePercent: 0 } as const;
+  const scene = new Scene(random, twoRegions, 5_000);
+  const [node, neighbor, ...others] = scene.nodes as [string, string, ...string[]];
+  const atMs = random.between(2_500, 3_000);
+  // Most keys are written once, so that the node's own hints can't spread what its neighbor coordinated.
+  const local = { home: 'eu', levels: 'local', movePercent: 0, keys: keysOf('default', 12) } as const;
+  const cut = { kind: 'partition', direction: 'both' } as const;
   return {
     scene,
     isCalm: random.percent(50),
     faults: [
-      {
-        atMs: 500,
-        kind: 'partition',
-        from: [node, neighbor],
-        to: isolated.slice(1),
-        direction: 'both',
-        forMs: atMs - 500,
-      },
-      ...scene.resets([node, neighbor], isolated.slice(1), atMs - 50),
-      { atMs: atMs - 20, kind: 'partition', from: [neighbor], to: isolated, direction: 'both', forMs: 2_500 },
+      { ...cut, atMs: 0, from: [node, neighbor], to: others, forMs: atMs },
+      ...scene.resets([node, neighbor], others, atMs - 300),
+      { ...cut, atMs: atMs - 20, from: [neighbor], to: [node, ...others], forMs: 4_000 },
       { atMs: atMs - 10, kind: 'bit-flip', node, records: 100 },
+      ...scene.resets([neighbor], [node], atMs + 3_500),
     ],
     clients: [
-      ...scene.clients(3, { ...local, profile: 'blind', spanMs: 2_000 }),
-      ...scene.clients(2, { ...local, profile: 'reader' }),
+      ...scene.clients(4, { ...local, profile: 'blind', spanMs: 2_000, operations: 8, writeTimeoutMs: 150 }),
+      ...scene.clients(3, { ...local, profile: 'reader' }),
     ],
   };
 }
@@ -187,7 +180,7 @@ function rot(random: SeededRandom): StoryPlan {
 function strandedHints(random: SeededRandom): StoryPlan {
   const scene = new Scene(random, shapeOf({ eu: 3, us: 2 }, { eu: 1, us: 2 }, { eu: 2, us: 1 }), 4_000);
   const [node, ...neighbors] = scene.nodesIn('eu') as [string, ...string[]];
-  const forMs = random.between(3_000, 4_000);
+  const forMs = random.between(3_500, 4_000);
   const cut = { atMs: 0, kind: 'partition', from: [node], direction: 'both' } as const;
   return {
     scene,
@@ -199,11 +192,11 @@ function strandedHints(random: SeededRandom): StoryPlan {
       ...scene.resets([node], neighbors, forMs + 3_900),
     ],
     clients: [
-      ...scene.clients(5, { profile: 'blind', home: 'eu', movePercent: 0, levels: 'local' }),
+      ...scene.clients(5, { profile: 'blind', home: 'eu', movePercent: 0, levels: 'local', writeTimeoutMs: 150 }),
       scene.client({ home: 'us' }),
     ],
     regions: {
-      barriers: [{ atMs: forMs + random.between(0, 1_000), region: 'us' }],
+      barriers: scene.barriers('us', forMs),
       delayMs: random.pick([10, 40]),
     },
   };

@@ -4,6 +4,7 @@ import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../../workload/workload-buckets.ts';
 import type { Timed } from './draw-faults.ts';
 import type {
+  BarrierPlan,
   ClientPlan,
   ClientProfile,
   ClientRegionPlan,
@@ -64,6 +65,7 @@ export interface ClientWish extends Partial<ClientRegionPlan> {
   readonly profile?: ClientProfile;
   readonly keys?: readonly KeyName[];
   readonly operations?: number;
+  readonly writeTimeoutMs?: number;
   /** The time over which the operations are spread. Defaults to the scene's. */
   readonly spanMs?: number;
 }
@@ -113,6 +115,7 @@ export class Scene {
       profile: wish.profile ?? random.pick([...simpleProfiles, 'batcher', 'streamer', 'mixed']),
       pauseMs: Math.max(1, Math.floor((spanMs * 0.8) / operations)),
       keys: wish.keys ?? this.keys,
+      writeTimeoutMs: wish.writeTimeoutMs,
       region: {
         home: wish.home ?? (regions[this.#clients % regions.length] as string),
         movePercent: wish.movePercent ?? random.pick([0, 0, 10, 50]),
@@ -136,6 +139,11 @@ export class Scene {
       movePercent: levels === 'local' ? 0 : 50,
       ...wish,
     });
+  }
+
+  /** Returns several barriers, because each one runs on a random member, and only some members may reach all others. */
+  barriers(region: string, atMs: number): readonly BarrierPlan[] {
+    return Array.from({ length: 3 }, () => ({ atMs: atMs + this.random.between(0, 1_000), region }));
   }
 
   /** Blocks all traffic from the region, and unless it is `one-way`, all traffic to it. */

@@ -1,9 +1,14 @@
-/** Collects what the checkers of regions need from the disks and the network, and checks `residency` on every disk write. */
+/**
+ * Collects what the checkers of regions need from the disks and the network, and checks `residency` on every disk write.
+ *
+ * `relay-keeps-map`: a relay never accepts a write that was placed under an older map than its own. It would pass the record on under
+ * the newer map, past the fence that membership changes rely on. Anti-entropy almost always hides the effect from clients.
+ */
 
 import { toHex } from '../../../src/core/bytes.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
-import type { FrameStream, Network } from '../../../src/env/network.ts';
-import { ExchangeRequest, Origin, type ReplicaCall } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import type { FrameStream, Network, PeerChannel } from '../../../src/env/network.ts';
+import { ExchangeRequest, ExchangeResponse, Origin, type ReplicaCall } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import type { Violation } from '../../checkers/history.ts';
 import type { WanCopy } from '../../checkers/one-wan-copy.ts';
 import { residency } from '../../checkers/residency.ts';
@@ -15,6 +20,9 @@ export interface RegionObserverDependencies {
   readonly disks: ReadonlyMap<string, Pick<SimulatedDisk, 'onStored'>>;
   /** See `MapObserver.regionsOf`. */
   readonly regionsOf: (bucket: string) => readonly string[] | undefined;
+  readonly newestMap: () => number;
+  /** Returns the version of the map that the node is using. */
+  readonly mapOf: (node: string) => number;
   readonly nowMs: () => number;
 }
 
@@ -39,34 +47,48 @@ export class RegionObserver {
   /** Wraps the network of one process. The wrapper adds no events and changes no frames. */
   watch(node: string, network: Network): Network {
     const { ofNodes, countsWanCopies } = this.#plan;
-    if (countsWanCopies !== true) return network;
+    const carriesCalls = (channel: PeerChannel): boolean => channel === 'data' || channel === 'background';
     return {
-      listen: (address, accept) => network.listen(address, accept),
+      listen: (address, accept) =>
+        network.listen(address, (channel, stream) => accept(channel, carriesCalls(channel) ? this.#fenced(node, stream) : stream)),
       dial: (address, channel) => {
         const stream = network.dial(address, channel);
         const region = ofNodes[address.host] as string;
-        const carriesCalls = channel === 'data' || channel === 'background';
-        return carriesCalls && region !== ofNodes[node] ? this.#counting(stream, region) : stream;
+        const isCounted = countsWanCopies === true && carriesCalls(channel) && region !== ofNodes[node];
+        return isCounted ? tapped(stream, (frame) => this.#count(frame, region)) : stream;
       },
     };
   }
 
-  #counting(stream: FrameStream, toRegion: string): FrameStream {
-    return {
-      send: (frame) => {
-        for (const { call } of ExchangeRequest.decode(frame).calls) {
-          const sent = writtenRecordOf(call);
-          if (sent === undefined) continue;
-          const atMs = this.#deps.nowMs();
-          this.wanCopies.push({ ...nameOf(sent.key), toRegion, record: toHex(sent.record), atMs });
-        }
-        return stream.send(frame);
-      },
-      onFrame: (listener) => stream.onFrame(listener),
-      onDrain: (listener) => stream.onDrain(listener),
-      onClose: (listener) => stream.onClose(listener),
-      close: () => stream.close(),
+  #count(frame: Uint8Array, toRegion: string): void {
+    for (const { call } of ExchangeRequest.decode(frame).calls) {
+      const sent = writtenRecordOf(call);
+      if (sent === undefined) continue;
+      this.wanCopies.push({ ...nameOf(sent.key), toRegion, record: toHex(sent.record), atMs: this.#deps.nowMs() });
+    }
+  }
+
+  #fenced(node: string, stream: FrameStream): FrameStream {
+    const { newestMap, mapOf, nowMs } = this.#deps;
+    /** The calls that arrived under an older map than the node's, by ID. */
+    const outdated = new Map<number, Violation>();
+    const received = (frame: Uint8Array): void => {
+      if (newestMap() === 1) return;
+      const { calls, layoutVersion: mapVersion } = ExchangeRequest.decode(frame);
+      for (const { id, call } of mapVersion < newestMap() ? calls : []) {
+        if (call?.$case !== 'relay' || mapVersion >= mapOf(node)) continue;
+        const message = `${node} relayed a write from map ${mapVersion} under map ${mapOf(node)}`;
+        outdated.set(id, { checker: 'relay-keeps-map', message, ...nameOf(call.value.key), attempts: [], atMs: nowMs() });
+      }
     };
+    const sent = (frame: Uint8Array): void => {
+      for (const { id, reply } of outdated.size > 0 ? ExchangeResponse.decode(frame).replies : []) {
+        const violation = outdated.get(id);
+        if (violation !== undefined && reply?.$case === 'relayed') this.violations.push(violation);
+        outdated.delete(id);
+      }
+    };
+    return tapped(stream, sent, received);
   }
 
   #stored(node: string, engineKey: Uint8Array): void {
@@ -79,6 +101,24 @@ export class RegionObserver {
     const region = this.#plan.ofNodes[node] as string;
     this.violations.push(...residency({ ...name, kind, node, region, atMs: this.#deps.nowMs() }, regions));
   }
+}
+
+/** Shows each frame to a listener before it is sent or received. */
+function tapped(stream: FrameStream, sent: (frame: Uint8Array) => void, received?: (frame: Uint8Array) => void): FrameStream {
+  return {
+    send: (frame) => {
+      sent(frame);
+      return stream.send(frame);
+    },
+    onFrame: (listener) =>
+      stream.onFrame((frame) => {
+        received?.(frame);
+        listener(frame);
+      }),
+    onDrain: (listener) => stream.onDrain(listener),
+    onClose: (listener) => stream.onClose(listener),
+    close: () => stream.close(),
+  };
 }
 
 function nameOf(recordKey: Uint8Array): { readonly bucket: string; readonly key: string } {
