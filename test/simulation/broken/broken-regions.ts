@@ -240,7 +240,11 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
         was: 'const isNear = (node: NodeId): boolean => placed.regionOf?.(node) === placed.region;',
         becomes: 'const isNear = () => true;',
       },
-      { file: coordinator, was: 'if (regionOf === undefined || others === 0) alive += others;', becomes: 'if (true) alive += others;' },
+      {
+        file: coordinator,
+        was: 'if (regionOf === undefined || others === 0) alive += others;',
+        becomes: 'if (true) alive += others;',
+      },
     ],
   },
   {

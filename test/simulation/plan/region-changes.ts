@@ -36,7 +36,15 @@ function addRegion(random: SeededRandom): StoryPlan {
   const atMs = random.between(300, 1_000);
   const copies = { default: { eu: 3, us }, lww: { eu: 2, us: 1 } };
   // One new node can't copy anything, although its neighbors reach all members.
-  const stall = { atMs: 0, afterMapMs: 0, kind: 'partition', from: ['n4'], to: scene.nodesIn('eu'), direction: 'both', forMs: 5_000 } as const;
+  const stall = {
+    atMs: 0,
+    afterMapMs: 0,
+    kind: 'partition',
+    from: ['n4'],
+    to: scene.nodesIn('eu'),
+    direction: 'both',
+    forMs: 5_000,
+  } as const;
   const add = { atMs, kind: 'add-region', nodes, copies } as const;
   return {
     scene,
@@ -80,7 +88,7 @@ function changeCopies(random: SeededRandom): StoryPlan {
 
 /** A region is removed while it takes local writes, some of which its relays fail to deliver. */
 function removeRegion(random: SeededRandom): StoryPlan {
-  const isStranded = random.percent(60);
+  const isStranded = !random.percent(35);
   const lonely = shapeOf({ eu: 3, us: 2 }, { eu: 1, us: 2 }, { eu: 3, us: 2 });
   const scene = new Scene(random, isStranded ? lonely : random.pick([twoRegions, smallSecondRegion]), spanMs);
   const atMs = random.between(1_000, 2_000);
@@ -94,7 +102,10 @@ function removeRegion(random: SeededRandom): StoryPlan {
   return {
     scene,
     faults: isStranded ? stranded : [...faultsOf(scene), scene.cut('us', 200, atMs - 200)],
-    clients: [...clientsOf(scene).slice(0, 4), scene.client({ ...writer, keys: keysOf('default', 8, 'once-') })],
+    clients: [
+      ...clientsOf(scene).slice(0, 4),
+      scene.client({ ...writer, keys: keysOf('default', 8, 'once-') }),
+    ],
     reconfiguration: operatorOf([{ atMs, kind: 'remove-region', region: 'us', lost: false }]),
   };
 }

@@ -76,7 +76,10 @@ function noFaults(random: SeededRandom): StoryPlan {
     scene,
     isCalm: true,
     faults: [],
-    clients: [...scene.clients(4, { ...patient, profile: 'merger' }), ...scene.clients(2, { ...patient, profile: 'blind' })],
+    clients: [
+      ...scene.clients(4, { ...patient, profile: 'merger' }),
+      ...scene.clients(2, { ...patient, profile: 'blind' }),
+    ],
     regions: { isLocallyCalm: true, countsWanCopies: true, delayMs: random.pick([40, 75, 150]) },
   };
 }
@@ -123,7 +126,13 @@ function longCut(random: SeededRandom): StoryPlan {
     clients: [
       scene.client({ ...local, profile: 'blind', home: 'eu', spanMs: atMs }),
       // The region `us` has no copies of these keys, so it must not fall back to hints.
-      scene.client({ ...local, profile: 'blind', home: 'us', keys: keysOf('short-lived', 2), operations: 15 }),
+      scene.client({
+        ...local,
+        profile: 'blind',
+        home: 'us',
+        keys: keysOf('short-lived', 2),
+        operations: 15,
+      }),
       ...scene.clients(2, { ...local, profile: 'deleter', home: 'eu', operations: 40 }),
       scene.client({ ...local, profile: 'deleter', home: 'us', keys: keys.slice(0, 2) }),
       scene.client({ keys, profile: 'reader', levels: 'local', movePercent: 50, spanMs: endMs + 5_000 }),
@@ -192,7 +201,13 @@ function strandedHints(random: SeededRandom): StoryPlan {
       ...scene.resets([node], neighbors, forMs + 3_900),
     ],
     clients: [
-      ...scene.clients(5, { profile: 'blind', home: 'eu', movePercent: 0, levels: 'local', writeTimeoutMs: 150 }),
+      ...scene.clients(5, {
+        profile: 'blind',
+        home: 'eu',
+        movePercent: 0,
+        levels: 'local',
+        writeTimeoutMs: 150,
+      }),
       scene.client({ home: 'us' }),
     ],
     regions: {
@@ -217,7 +232,7 @@ function tightLag(random: SeededRandom): StoryPlan {
 
 /** Writes reach a relay so late that its neighbors have collected the tombstones of their keys, which it can't do yet. */
 function lateRelay(random: SeededRandom): StoryPlan {
-  const scene = new Scene(random, shapeOf({ eu: 1, us: 2 }, { eu: 1, us: 2 }), 2_000);
+  const scene = new Scene(random, shapeOf({ eu: 1, us: 2 }, { eu: 1, us: 2 }), 1_200);
   const extraMs = random.between(19_000, 22_000);
   const link = { from: 'n1', to: random.pick(scene.nodesIn('us')) };
   const client = {
@@ -225,7 +240,7 @@ function lateRelay(random: SeededRandom): StoryPlan {
     home: 'eu',
     levels: 'local',
     movePercent: 0,
-    keys: keysOf('default', 10),
+    keys: keysOf('default', 20),
   } as const;
   return {
     scene,
@@ -235,7 +250,7 @@ function lateRelay(random: SeededRandom): StoryPlan {
       // The last fault keeps the run going until the writes have arrived.
       { ...link, atMs: extraMs + 2_000, kind: 'cut' },
     ],
-    clients: scene.clients(3, client),
+    clients: scene.clients(6, client),
     repair: { graceMs: 12_000, comparisonMs: 1_000 },
     regions: { lagCheckMs: 2_000 },
   };

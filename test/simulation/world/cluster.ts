@@ -178,7 +178,13 @@ export class Cluster {
     this.regions =
       plan.regions &&
       new RegionObserver(
-        { disks, regionsOf: (bucket) => this.maps.regionsOf(bucket), newestMap: () => this.maps.number, mapOf: (node) => this.#process(node).mapNumber, nowMs: () => this.#nowMs },
+        {
+          disks,
+          regionsOf: (bucket) => this.maps.regionsOf(bucket),
+          newestMap: () => this.maps.number,
+          mapOf: (node) => this.#process(node).mapNumber,
+          nowMs: () => this.#nowMs,
+        },
         plan.regions,
       );
     const known: Omit<AcknowledgementObserverDependencies, 'disks' | 'groupsOf' | 'regionOf'> = {

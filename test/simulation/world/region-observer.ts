@@ -8,7 +8,12 @@
 import { toHex } from '../../../src/core/bytes.ts';
 import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import type { FrameStream, Network, PeerChannel } from '../../../src/env/network.ts';
-import { ExchangeRequest, ExchangeResponse, Origin, type ReplicaCall } from '../../../src/gen/kindred/peer/v1/peer.ts';
+import {
+  ExchangeRequest,
+  ExchangeResponse,
+  Origin,
+  type ReplicaCall,
+} from '../../../src/gen/kindred/peer/v1/peer.ts';
 import type { Violation } from '../../checkers/history.ts';
 import type { WanCopy } from '../../checkers/one-wan-copy.ts';
 import { residency } from '../../checkers/residency.ts';
@@ -50,7 +55,9 @@ export class RegionObserver {
     const carriesCalls = (channel: PeerChannel): boolean => channel === 'data' || channel === 'background';
     return {
       listen: (address, accept) =>
-        network.listen(address, (channel, stream) => accept(channel, carriesCalls(channel) ? this.#fenced(node, stream) : stream)),
+        network.listen(address, (channel, stream) =>
+          accept(channel, carriesCalls(channel) ? this.#fenced(node, stream) : stream),
+        ),
       dial: (address, channel) => {
         const stream = network.dial(address, channel);
         const region = ofNodes[address.host] as string;
@@ -64,7 +71,12 @@ export class RegionObserver {
     for (const { call } of ExchangeRequest.decode(frame).calls) {
       const sent = writtenRecordOf(call);
       if (sent === undefined) continue;
-      this.wanCopies.push({ ...nameOf(sent.key), toRegion, record: toHex(sent.record), atMs: this.#deps.nowMs() });
+      this.wanCopies.push({
+        ...nameOf(sent.key),
+        toRegion,
+        record: toHex(sent.record),
+        atMs: this.#deps.nowMs(),
+      });
     }
   }
 
@@ -78,7 +90,13 @@ export class RegionObserver {
       for (const { id, call } of mapVersion < newestMap() ? calls : []) {
         if (call?.$case !== 'relay' || mapVersion >= mapOf(node)) continue;
         const message = `${node} relayed a write from map ${mapVersion} under map ${mapOf(node)}`;
-        outdated.set(id, { checker: 'relay-keeps-map', message, ...nameOf(call.value.key), attempts: [], atMs: nowMs() });
+        outdated.set(id, {
+          checker: 'relay-keeps-map',
+          message,
+          ...nameOf(call.value.key),
+          attempts: [],
+          atMs: nowMs(),
+        });
       }
     };
     const sent = (frame: Uint8Array): void => {
@@ -104,7 +122,11 @@ export class RegionObserver {
 }
 
 /** Shows each frame to a listener before it is sent or received. */
-function tapped(stream: FrameStream, sent: (frame: Uint8Array) => void, received?: (frame: Uint8Array) => void): FrameStream {
+function tapped(
+  stream: FrameStream,
+  sent: (frame: Uint8Array) => void,
+  received?: (frame: Uint8Array) => void,
+): FrameStream {
   return {
     send: (frame) => {
       sent(frame);
