@@ -30,6 +30,8 @@ type operation struct {
 	spread bool
 	// atMostOnce is true for a write without a request ID. It is not retried if an attempt may have been applied.
 	atMostOnce bool
+	// staysInRegion is true for a CRDT update, which stays in the region of an attempt that may have been applied.
+	staysInRegion bool
 }
 
 // attempts holds the retry state of one operation.
@@ -135,8 +137,13 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 	}
 	ctx = c.options.traced(ctx)
 	a := &attempts{op: op, limit: c.options.attempts}
+	var origin *endpoint
 	for {
+		c.regions.wait(ctx)
 		a.endpoint = c.routeOperation(op, a.endpoint)
+		if origin != nil {
+			a.endpoint = c.regions.near(ctx, origin, a.endpoint)
+		}
 		a.count++
 		sent, err := once(ctx, a)
 		if err == nil {
@@ -148,6 +155,9 @@ func (c *Client) attempt(ctx context.Context, op operation, once func(ctx contex
 		delay, again := a.next(f, ended != nil, remaining(ctx))
 		if !again {
 			return failed
+		}
+		if op.staysInRegion && a.unknown {
+			origin = cmp.Or(origin, a.endpoint)
 		}
 		if !sleep(ctx, delay) {
 			return failed.interruptedBy(ctx.Err())

@@ -45,6 +45,7 @@ type Bucket[T any] struct {
 	name   string
 	codec  Codec[T]
 	merge  func(values []T) (T, error)
+	local  *bool // Whether range deletions are local.
 }
 
 // NewBucket returns a handle that stores values as JSON. It does not contact the cluster or create the bucket; see
@@ -59,12 +60,12 @@ func NewBucket[T any](client *Client, name string) *Bucket[T] {
 // receives at least one value, oldest first and without deletions. It must follow the rules for a [Resolver]. By
 // default, a Bucket uses the resolver that [WithResolver] set for the client.
 func (b *Bucket[T]) WithResolver(merge func(values []T) (T, error)) *Bucket[T] {
-	return &Bucket[T]{b.client, b.name, b.codec, merge}
+	return &Bucket[T]{b.client, b.name, b.codec, merge, b.local}
 }
 
 // WithCodec returns a copy of b that uses codec instead of JSON.
 func (b *Bucket[T]) WithCodec(codec Codec[T]) *Bucket[T] {
-	return &Bucket[T]{b.client, b.name, codec, b.merge}
+	return &Bucket[T]{b.client, b.name, codec, b.merge, b.local}
 }
 
 // Get reads a key. If the key is absent, found is false and value is the zero value.
@@ -215,13 +216,21 @@ func (b *Bucket[T]) DeletePrefix(ctx context.Context, prefix string) (deleted ui
 	}
 	keys := allKeys(b.name)
 	keys.Prefix = []byte(prefix)
-	return b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: keys})
+	return b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: keys, Local: b.local})
+}
+
+// WithLocalDeletes returns a copy of the bucket whose [Bucket.DeletePrefix] and [Bucket.DeleteAll] work at [LocalQuorum]
+// instead of [EachQuorum]. Writes that haven't arrived from other regions survive such a deletion.
+func (b *Bucket[T]) WithLocalDeletes() *Bucket[T] {
+	other, local := *b, true
+	other.local = &local
+	return &other
 }
 
 // DeleteAll is like [Bucket.DeletePrefix], but deletes every key in the group, or every ungrouped key in the bucket.
 func (b *Bucket[T]) DeleteAll(ctx context.Context) (deleted uint64, err error) {
 	op := operation{name: "delete all", write: true, key: Key{Bucket: b.name}}
-	return b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: allKeys(b.name), WholeBucket: true})
+	return b.client.deleteRange(ctx, op, &kindredv1.StartDeleteRequest{Range: allKeys(b.name), WholeBucket: true, Local: b.local})
 }
 
 // An EventKind identifies what an [Event] reports.

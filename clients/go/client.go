@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -40,6 +41,10 @@ type Client struct {
 
 	linearizable linearizableBuckets
 
+	regions *regions
+	// hasRegions is true if the options or an update's read have shown that the cluster has regions.
+	hasRegions atomic.Bool
+
 	// ctx is canceled when the client is closed.
 	ctx   context.Context
 	close context.CancelFunc
@@ -72,6 +77,10 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	c := &Client{options: o, endpoints: dialed}
 	c.linearizable.lookup = make(chan struct{}, 1)
 	c.ctx, c.close = context.WithCancel(context.Background())
+	c.hasRegions.Store(c.impliesRegions())
+	if c.regions, err = newRegions(c); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
 	if o.directRouting {
 		c.routing = newRouting(c)
 		c.routing.refresh(Key{}.bucketName())
@@ -109,6 +118,7 @@ func (c *Client) closedError() error {
 //
 // Calls on this connection have no default timeout and are not retried.
 func (c *Client) Conn() grpc.ClientConnInterface {
+	c.regions.wait(c.ctx)
 	return c.route(Key{}, nil).conn
 }
 
@@ -167,6 +177,9 @@ type options struct {
 	roundRobin     bool
 	batching       *bool // Nil unless WithBatching is set.
 	dial           []grpc.DialOption
+	region         string
+	failover       []string
+	onRegionChange func(from, to string)
 	traceSource    func(context.Context) (traceparent, tracestate string)
 }
 
@@ -281,7 +294,7 @@ func (o *options) validate() error {
 	case o.token != nil && o.tls == nil:
 		return errors.New("kindred: an access token requires TLS: use a kindreds:// URL, KINDRED_CA or WithTLS")
 	}
-	return nil
+	return o.validateRegions()
 }
 
 func (o *options) batches() bool {

@@ -21,8 +21,11 @@ const defaultPort = "7400"
 //	kindreds://a:7400,b:7400    TLS with the system's CAs, unless you pass WithTLS
 //	a:7400,b:7400               the same as kindred://
 //
-// In a URL, the port defaults to 7400. Write IPv6 addresses in brackets.
+// In a URL, the port defaults to 7400, and the query ?region=eu&failover=us,ap sets [WithRegion] and [WithFailover]. Write
+// IPv6 addresses in brackets.
 func Connect(url string, opts ...Option) (*Client, error) {
+	url, inURL := cutRegions(url)
+	opts = append(inURL, opts...)
 	addresses, secure, err := parseURL(url)
 	if err != nil {
 		return nil, invalidArgument(operation{name: "connect"}, "url", err.Error())
@@ -31,6 +34,22 @@ func Connect(url string, opts ...Option) (*Client, error) {
 		opts = append(slices.Clip(opts), func(o *options) { o.tls = cmp.Or(o.tls, new(tls.Config)) })
 	}
 	return NewClient(addresses, opts...)
+}
+
+var regionQuery = regexp.MustCompile(`^(.*://.*)\?((?:region|failover)=[\w.,-]+(?:&(?:region|failover)=[\w.,-]+)?)\s*$`)
+
+// cutRegions removes a query that sets only the region and the failover list, and returns the equivalent options.
+func cutRegions(url string) (string, []Option) {
+	found := regionQuery.FindStringSubmatch(url)
+	if found == nil {
+		return url, nil
+	}
+	values := make(map[string][]string)
+	for parameter := range strings.SplitSeq(found[2], "&") {
+		name, value, _ := strings.Cut(parameter, "=")
+		values[name] = append(values[name], strings.Split(value, ",")...)
+	}
+	return found[1], []Option{WithRegion(strings.Join(values["region"], ",")), WithFailover(values["failover"]...)}
 }
 
 // parseURL parses the argument of Connect. Its errors never quote user info or a query, which may contain a secret.
@@ -48,7 +67,7 @@ func parseURL(url string) (addresses []string, secure bool, err error) {
 		list = strings.TrimSuffix(rest, "/")
 	}
 	if strings.ContainsAny(list, "/?#") {
-		return nil, false, fmt.Errorf("must not contain a path, query or fragment; %s", forms)
+		return nil, false, fmt.Errorf("must not contain a path, query or fragment, except ?region=eu&failover=us; %s", forms)
 	}
 	for entry := range strings.SplitSeq(list, ",") {
 		entry = strings.TrimSpace(entry)

@@ -223,6 +223,7 @@ func (f *field) change(ctx context.Context, change *kindredv1.Change) (*kindredv
 		}
 	}
 	change.Path = f.path
+	op.staysInRegion = true
 	response, err := withDefaults(ctx, f.client, f.key, func(linearizable bool) (*kindredv1.UpdateResponse, error) {
 		options := f.client.writeOptions(linearizable, f.write...)
 		options.RequestId, options.Retry = id[:], nil

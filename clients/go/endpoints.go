@@ -29,12 +29,19 @@ type endpoint struct {
 var fixedWindows = []grpc.DialOption{grpc.WithStaticConnWindowSize(16 << 20), grpc.WithStaticStreamWindowSize(4 << 20)}
 
 func dial(address string, o *options) (*endpoint, error) {
+	e, err := newEndpoint(address, o)
+	if err == nil {
+		e.conn.Connect()
+	}
+	return e, err
+}
+
+func newEndpoint(address string, o *options) (*endpoint, error) {
 	opts := o.dialOptions()
 	conn, err := grpc.NewClient(address, slices.Concat(fixedWindows, opts)...)
 	if err != nil {
 		return nil, fmt.Errorf("kindred: endpoint %q: %w", address, err)
 	}
-	conn.Connect()
 	e := &endpoint{address: address, conn: conn, kv: kindredv1.NewKeyValueServiceClient(conn)}
 	e.streams.endpoint, e.streams.options, e.streams.idleTimeout = e, opts, streamIdleTimeout
 	if o.batches() {
@@ -65,9 +72,18 @@ func (e *endpoint) state() connectivity.State {
 // endpoints is the set of nodes whose addresses were passed to NewClient.
 type endpoints struct {
 	all    []*endpoint
+	view   atomic.Pointer[regionView] // Nil if the client has no region.
 	cursor atomic.Uint32
 	// watchCursor is separate from cursor, so that the calls between two watches don't affect where the watches go.
 	watchCursor atomic.Uint32
+}
+
+// active returns the endpoints that calls may use, which are those in the current region if the client has one.
+func (es *endpoints) active() []*endpoint {
+	if view := es.view.Load(); view != nil {
+		return view.endpoints
+	}
+	return es.all
 }
 
 func dialAll(addresses []string, o *options) (*endpoints, error) {
@@ -88,16 +104,17 @@ func dialAll(addresses []string, o *options) (*endpoints, error) {
 // picks it again only if all others are down. An endpoint that is down has the lowest priority, because calls to it
 // fail immediately.
 func (es *endpoints) next(last *endpoint) *endpoint {
+	all := es.active()
 	var start int
 	if last == nil {
-		start = es.position(len(es.all))
+		start = es.position(len(all))
 	} else {
-		start = slices.Index(es.all, last) + 1
+		start = slices.Index(all, last) + 1
 	}
 	var best *endpoint
 	bestRank := worstRank + retryRank + 1
-	for i := range es.all {
-		e := es.all[(start+i)%len(es.all)]
+	for i := range all {
+		e := all[(start+i)%len(all)]
 		rank := rankOf(e.state())
 		if e == last {
 			rank += retryRank
@@ -135,8 +152,9 @@ func (es *endpoints) position(count int) int {
 // nextForWatch spreads watches evenly, because each node limits their number. Unlike next, it doesn't skip endpoints that
 // are still connecting. It returns nil if every endpoint is down.
 func (es *endpoints) nextForWatch() *endpoint {
-	for range es.all {
-		if e := es.all[es.watchCursor.Add(1)%uint32(len(es.all))]; rankOf(e.state()) < worstRank {
+	all := es.active()
+	for range all {
+		if e := all[es.watchCursor.Add(1)%uint32(len(all))]; rankOf(e.state()) < worstRank {
 			return e
 		}
 	}

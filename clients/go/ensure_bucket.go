@@ -43,6 +43,10 @@ type BucketSettings struct {
 	DefaultTTL time.Duration
 	// Replication is the number of replicas of each key.
 	Replication int
+	// Copies is the number of replicas in each region, such as "eu=3,us=3". Use it instead of Replication.
+	Copies string
+	// LeaderRegion is the region whose replicas normally lead the keys of a linearizable bucket.
+	LeaderRegion string
 	// ReadLevel, WriteLevel, Durability, Handoff and BlindWrite apply to requests that don't specify them.
 	ReadLevel, WriteLevel Consistency
 	Durability            Durability
@@ -73,6 +77,14 @@ func (s BucketSettings) named() map[string]string {
 		if text := fmt.Sprint(value); text != "0" && text != "UNSPECIFIED" {
 			settings[name] = strings.ToLower(strings.ReplaceAll(text, "_", "-"))
 		}
+	}
+	if s.Copies != "" {
+		copies := strings.Split(strings.ReplaceAll(s.Copies, " ", ""), ",")
+		slices.Sort(copies)
+		settings["copies"] = strings.Join(slices.DeleteFunc(copies, func(one string) bool { return strings.HasSuffix(one, "=0") }), ",")
+	}
+	if s.LeaderRegion != "" {
+		settings["leader_region"] = s.LeaderRegion
 	}
 	return settings
 }
@@ -159,7 +171,7 @@ func (c *Client) awaitBucket(ctx context.Context, name string) error {
 	}
 	for _, e := range all {
 		deadline := time.Now().Add(c.options.timeout)
-		for tries := 1; rankOf(e.state()) < worstRank; tries++ {
+		for tries := 1; rankOf(e.state()) < worstRank && c.regions.allows(e); tries++ {
 			_, err := c.bucketSettings(ctx, name, e)
 			if err != nil && cmp.Or(ctx.Err(), c.closedError()) != nil {
 				return err
@@ -184,10 +196,16 @@ func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) 
 	}
 	response, err := invoke(ctx, c, operation{name: "get bucket", at: at}, get)
 	b := response.GetBucket()
+	var copies []string
+	for region, count := range b.GetCopies() {
+		copies = append(copies, fmt.Sprintf("%s=%d", region, count))
+	}
 	return BucketSettings{
 		ConflictPolicy: ConflictPolicy(b.GetConflictPolicy()),
 		DefaultTTL:     b.GetDefaultTtl().AsDuration(),
 		Replication:    int(b.GetReplication()),
+		Copies:         strings.Join(copies, ","),
+		LeaderRegion:   b.GetLeaderRegion(),
 		ReadLevel:      Consistency(b.GetDefaultRead()),
 		WriteLevel:     Consistency(b.GetDefaultWrite()),
 		Durability:     Durability(b.GetDefaultDurability()),

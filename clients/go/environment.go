@@ -20,6 +20,8 @@ import (
 //	KINDRED_CERT, KINDRED_KEY   the files with the client's certificate and private key; enable TLS
 //	KINDRED_TOKEN               an access token, or @FILE to read it from a file whenever the file changes
 //
+// It also reads KINDRED_REGION and KINDRED_FAILOVER, a comma-separated list. See [WithRegion] and [WithFailover].
+//
 // An empty variable counts as unset. [WithTLS] overrides all three TLS variables, and [WithToken] overrides
 // KINDRED_TOKEN. FromEnv doesn't read clusters.yaml, so it fails if KINDRED_CLUSTER is set and KINDRED_ENDPOINT is not.
 func FromEnv(opts ...Option) (*Client, error) {
@@ -29,7 +31,8 @@ func FromEnv(opts ...Option) (*Client, error) {
 		return nil, invalid(errors.New("KINDRED_CLUSTER is set, but only the kindred command reads clusters.yaml; set KINDRED_ENDPOINT"))
 	}
 	url = cmp.Or(url, "127.0.0.1:"+defaultPort)
-	if _, _, err := parseURL(url); err != nil {
+	hosts, _ := cutRegions(url)
+	if _, _, err := parseURL(hosts); err != nil {
 		return nil, invalid(fmt.Errorf("KINDRED_ENDPOINT: %w", err))
 	}
 	var explicit options
@@ -37,6 +40,12 @@ func FromEnv(opts ...Option) (*Client, error) {
 		opt(&explicit)
 	}
 	var implicit []Option
+	if region := os.Getenv("KINDRED_REGION"); region != "" {
+		implicit = append(implicit, WithRegion(region))
+	}
+	if list := os.Getenv("KINDRED_FAILOVER"); list != "" {
+		implicit = append(implicit, WithFailover(strings.Split(strings.ReplaceAll(list, " ", ""), ",")...))
+	}
 	if explicit.tls == nil {
 		config, err := tlsFromEnv()
 		if err != nil {

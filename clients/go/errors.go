@@ -191,6 +191,8 @@ type ErrorDetail struct {
 	Failures []ReplicaFailure
 	// TopologyEpoch is the cluster map version that the coordinator used, or 0 if not applicable.
 	TopologyEpoch uint64
+	// Region is the region that has too few replicas, if the level counts them by region.
+	Region string
 	// Context is a causal context that covers the stored versions. It is set for ErrTooManySiblings, ErrConflict,
 	// ErrKeyExists and ErrTypeMismatch. For the first three, a put with this context resolves the conflict.
 	Context CausalContext
@@ -383,6 +385,7 @@ func detailFromProto(d *kindredv1.ErrorDetail) *ErrorDetail {
 		Alive:         int(d.GetAlive()),
 		Answered:      int(d.GetAnswered()),
 		TopologyEpoch: d.GetTopologyEpoch(),
+		Region:        d.GetRegion(),
 		Context:       CausalContext{d.GetContext()},
 		Field:         d.GetField(),
 	}

@@ -36,6 +36,7 @@ type fakeNode struct {
 	onPipeline   func(grpc.BidiStreamingServer[kindredv1.PipelineRequest, kindredv1.PipelineResponse]) error
 	onScan       func(*kindredv1.ScanRequest, grpc.ServerStreamingServer[kindredv1.ScanResponse]) error
 	onWatch      func(*kindredv1.WatchRequest, grpc.ServerStreamingServer[kindredv1.WatchResponse]) error
+	onTopology   func() *kindredv1.RegionStatus
 	onPlacement  func(*kindredv1.GetPlacementRequest) (*kindredv1.GetPlacementResponse, error)
 
 	mu  sync.Mutex
@@ -267,4 +268,11 @@ func returns[Response any](response Response) func() (Response, error) {
 
 func fails[Response any](err error) func() (Response, error) {
 	return func() (none Response, _ error) { return none, err }
+}
+
+func (n *fakeNode) GetTopology(context.Context, *kindredv1.GetTopologyRequest) (*kindredv1.GetTopologyResponse, error) {
+	if n.onTopology == nil {
+		return new(kindredv1.GetTopologyResponse), nil
+	}
+	return &kindredv1.GetTopologyResponse{RegionStatus: n.onTopology()}, nil
 }

@@ -102,6 +102,8 @@ type ReadReport struct {
 	Coordinator string
 	// TopologyEpoch is the cluster map version that was used to choose the replicas.
 	TopologyEpoch uint64
+	// Region is the region that local levels referred to. It is empty without regions and for linearizable buckets.
+	Region string
 }
 
 // Get reads a key. It returns [*Absent] for a missing key and [*Conflict] for a key with siblings. Neither is an error.
@@ -110,6 +112,14 @@ func (c *Client) Get(ctx context.Context, bucket, key string, opts ...ReadOption
 }
 
 func (c *Client) get(ctx context.Context, key Key, opts []ReadOption) (GetResult, error) {
+	response, err := c.getResponse(ctx, key, opts)
+	if err != nil {
+		return nil, err
+	}
+	return getResultFromProto(response), nil
+}
+
+func (c *Client) getResponse(ctx context.Context, key Key, opts []ReadOption) (*kindredv1.GetResponse, error) {
 	op := operation{name: "get", key: key}
 	if err := op.invalid(Value{}); err != nil {
 		return nil, err
@@ -121,7 +131,7 @@ func (c *Client) get(ctx context.Context, key Key, opts []ReadOption) (GetResult
 		return nil, err
 	}
 	c.observe(response.GetReport().GetTopologyEpoch())
-	return getResultFromProto(response), nil
+	return response, nil
 }
 
 func (c *Client) getRequest(linearizable bool, key Key, opts []ReadOption) *kindredv1.GetRequest {
@@ -186,6 +196,7 @@ func readReportFromProto(r *kindredv1.ReadReport) ReadReport {
 		RepairStarted:    r.GetRepairStarted(),
 		Coordinator:      r.GetCoordinator(),
 		TopologyEpoch:    r.GetTopologyEpoch(),
+		Region:           r.GetRegion(),
 	}
 }
 

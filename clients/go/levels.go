@@ -23,11 +23,11 @@ const (
 	Quorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_QUORUM)
 	// All requires every replica.
 	All = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_ALL)
-	// LocalOne requires one replica in the coordinator's data center.
+	// LocalOne requires one replica in the region of the node that the client called.
 	LocalOne = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_ONE)
-	// LocalQuorum requires a majority of the replicas in the coordinator's data center.
+	// LocalQuorum requires a majority of the replicas in the region of the node that the client called.
 	LocalQuorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_QUORUM)
-	// EachQuorum requires a majority of the replicas in every data center.
+	// EachQuorum requires a majority of the replicas in every region.
 	EachQuorum = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_EACH_QUORUM)
 	// Linearizable is the level that linearizable buckets always use. Other buckets don't support it.
 	Linearizable = Consistency(kindredv1.ConsistencyLevel_CONSISTENCY_LEVEL_LINEARIZABLE)

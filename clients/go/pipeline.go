@@ -226,6 +226,7 @@ func (p *Pipeline) leave() {
 
 // send picks an endpoint for the operation's next attempt, and queues the operation on that endpoint's stream.
 func (p *Pipeline) send(op *pipelined) {
+	p.client.regions.wait(p.client.ctx)
 	op.endpoint = p.client.route(op.op.key, op.endpoint)
 	op.count++
 	for !p.stream(op.endpoint).add(op) {

@@ -96,6 +96,8 @@ type placement struct {
 	table       []uint32
 	// unroutable is true if routing is restricted to the configured endpoints, and one of them may not be a single node.
 	unroutable bool
+	// region is the client's region when it fetched the table, which lists only the replicas there.
+	region string
 }
 
 type placedNode struct {
@@ -124,6 +126,10 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 		return nil
 	}
 	known := loaded.(*placement)
+	if view := r.client.endpoints.view.Load(); view != nil && view.region != known.region {
+		r.refresh(bucket)
+		return nil
+	}
 	if epoch := r.epoch.Load(); epoch != 0 && epoch != known.epoch {
 		r.refresh(bucket)
 	}
@@ -131,7 +137,7 @@ func (r *routing) replica(key Key, last *endpoint) *endpoint {
 		return r.listedReplica(known, key, last)
 	}
 	for _, index := range known.replicas(key.Bucket, key.Key) {
-		if e := known.nodes[index].endpoint; e != last && e.usable() {
+		if e := known.nodes[index].endpoint; e != last && e.usable() && r.client.regions.allows(e) {
 			return e
 		}
 	}
@@ -155,11 +161,11 @@ func (r *routing) listedReplica(known *placement, key Key, last *endpoint) *endp
 	}
 	usable := make([]*endpoint, 0, 8)
 	for _, index := range known.replicas(key.Bucket, key.Key) {
-		if e := known.nodes[index].endpoint; e != nil && e.usable() {
+		if e := known.nodes[index].endpoint; e != nil && e.usable() && r.client.regions.allows(e) {
 			usable = append(usable, e)
 		}
 	}
-	if len(usable) == 0 || len(usable) == len(r.client.endpoints.all) {
+	if len(usable) == 0 || len(usable) == len(r.client.endpoints.active()) {
 		return nil
 	}
 	return usable[r.client.endpoints.position(len(usable))]
@@ -170,7 +176,7 @@ func (r *routing) usable(last *endpoint) *endpoint {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.endpoints {
-		if e != last && e.usable() {
+		if e != last && e.usable() && r.client.regions.allows(e) {
 			return e
 		}
 	}
@@ -246,8 +252,10 @@ func (r *routing) pauseAfter(f *placementFetch) time.Duration {
 
 func (r *routing) fetch(bucket string) error {
 	var response *kindredv1.GetPlacementResponse
+	var region string
 	op := operation{name: "placement"}
 	err := r.client.attempt(r.client.ctx, op, func(ctx context.Context, a *attempts) (_ bool, err error) {
+		region = r.client.regions.of(a.endpoint)
 		request := &kindredv1.GetPlacementRequest{Bucket: bucket}
 		response, err = kindredv1.NewTopologyServiceClient(a.endpoint.conn).GetPlacement(ctx, request)
 		return true, err
@@ -259,6 +267,7 @@ func (r *routing) fetch(bucket string) error {
 	if err != nil {
 		return err
 	}
+	known.region = region
 	if !r.listedOnly {
 		known.waitForChannels(r.client.ctx)
 	}
@@ -339,7 +348,7 @@ func (r *routing) placementOf(response *kindredv1.GetPlacementResponse) (*placem
 		}
 		p.nodes = append(p.nodes, placedNode{id: node.GetId(), endpoint: e})
 	}
-	p.unroutable = r.listedOnly && !p.identifies(r.client.endpoints.all)
+	p.unroutable = r.listedOnly && !p.identifies(r.client.endpoints.active())
 	return p, nil
 }
 

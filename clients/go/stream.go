@@ -32,10 +32,12 @@ func follow[Message any](
 	a := &attempts{op: op, limit: math.MaxInt}
 	var deadline time.Time
 	for {
+		c.regions.wait(ctx)
+		view := c.endpoints.view.Load()
 		a.endpoint = c.routeOperation(op, a.endpoint)
 		a.count++
 		delivered := false
-		err := readStream(c.options.traced(ctx), a.endpoint, open, func(message *Message) bool {
+		err := readInRegion(c.options.traced(ctx), view, a.endpoint, open, func(message *Message) bool {
 			a.count, a.misconfigured, delivered = 1, "", true
 			return take(message)
 		})
@@ -67,6 +69,21 @@ func follow[Message any](
 
 // An opener starts a stream on a channel.
 type opener[Message any] func(context.Context, grpc.ClientConnInterface) (grpc.ServerStreamingClient[Message], error)
+
+// readInRegion is like readStream, but interrupts the stream when the client leaves the view's region.
+func readInRegion[Message any](ctx context.Context, view *regionView, e *endpoint, open opener[Message], take func(*Message) bool) error {
+	if view == nil {
+		return readStream(ctx, e, open, take)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(view.stay, cancel)()
+	err := readStream(ctx, e, open, take)
+	if err != nil && view.stay.Err() != nil {
+		return status.Error(codes.Unavailable, "the client switched to another region")
+	}
+	return err
+}
 
 // readStream opens a stream on one of the endpoint's stream channels, and reads it until it fails or take returns false.
 func readStream[Message any](ctx context.Context, e *endpoint, open opener[Message], take func(*Message) bool) error {

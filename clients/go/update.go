@@ -57,7 +57,8 @@ func ResolvedBy(resolver Resolver) UpdateOption {
 	return updateOption(func(u *update) { u.resolver = resolver })
 }
 
-// ReadingWith sets the options for an update's reads, which use [Quorum] by default. An update must see every version
+// ReadingWith sets the options for an update's reads, which use [Quorum] by default, or [LocalQuorum] if the client
+// or the bucket defaults to a local level. An update must see every version
 // in full, regardless of the client's [WithReadOptions]. It therefore rejects [WithoutData], and [WithConflictMode]
 // with any mode other than [ReturnAll].
 func ReadingWith(opts ...ReadOption) UpdateOption {
@@ -132,12 +133,11 @@ type update struct {
 
 func (c *Client) newUpdate(key Key, change func(*Value) (Change, error), opts []UpdateOption) *update {
 	u := &update{
-		client:      c,
-		key:         key,
-		change:      change,
-		resolver:    c.options.resolvers[key.bucketName()],
-		readOptions: []ReadOption{WithConsistency(Quorum)},
-		left:        c.options.updateAttempts,
+		client:   c,
+		key:      key,
+		change:   change,
+		resolver: c.options.resolvers[key.bucketName()],
+		left:     c.options.updateAttempts,
 	}
 	for _, opt := range opts {
 		opt.applyToUpdate(u)
@@ -275,7 +275,7 @@ func (u *update) read(ctx context.Context, more ...ReadOption) (*Value, error) {
 	u.cycleStart = time.Now()
 	opts := append(u.readOptions[:len(u.readOptions):len(u.readOptions)], more...)
 	opts = append(opts, readAllVersions)
-	result, err := u.client.get(ctx, u.key, opts)
+	result, err := u.get(ctx, opts)
 	if err != nil {
 		return nil, err
 	}

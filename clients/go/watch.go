@@ -39,6 +39,12 @@ func WithIncludeCurrent() WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent = true })
 }
 
+// WithWatchConsistency sets the level of the reads that [Synced] refers to. It matters only in a cluster with regions.
+// The default is the bucket's read level.
+func WithWatchConsistency(level Consistency) WatchOption {
+	return watchOption(func(s *watchSettings) { s.request.Consistency = kindredv1.ConsistencyLevel(level).Enum() })
+}
+
 type watchOption func(*watchSettings)
 
 func (f watchOption) applyToWatch(s *watchSettings) { f(s) }
@@ -66,7 +72,7 @@ type KeyChange struct {
 type Gap struct{}
 
 // Synced means that the watch has caught up. It is delivered once after the watch starts, and once after every gap.
-// Every write made before this event is either delivered by the watch or visible to a read at [Quorum].
+// Every write made before this event is either delivered by the watch or visible to a quorum read at the watch's level.
 type Synced struct{}
 
 func (*KeyChange) isWatchEvent() {}

@@ -113,6 +113,12 @@ type Bucket struct {
 	DefaultTtl *durationpb.Duration `protobuf:"bytes,14,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
 	// The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
 	MaxValueBytes uint64 `protobuf:"varint,17,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
+	// The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+	// regions.
+	Copies map[string]uint32 `protobuf:"bytes,20,rep,name=copies,proto3" json:"copies,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+	// cluster has no regions.
+	LeaderRegion  string `protobuf:"bytes,21,opt,name=leader_region,json=leaderRegion,proto3" json:"leader_region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -229,6 +235,20 @@ func (x *Bucket) GetMaxValueBytes() uint64 {
 		return x.MaxValueBytes
 	}
 	return 0
+}
+
+func (x *Bucket) GetCopies() map[string]uint32 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *Bucket) GetLeaderRegion() string {
+	if x != nil {
+		return x.LeaderRegion
+	}
+	return ""
 }
 
 // A request for one bucket.
@@ -438,7 +458,7 @@ var File_kindred_v1_bucket_proto protoreflect.FileDescriptor
 const file_kindred_v1_bucket_proto_rawDesc = "" +
 	"\n" +
 	"\x17kindred/v1/bucket.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\x91\x06\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\xa9\a\n" +
 	"\x06Bucket\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vreplication\x18\x02 \x01(\rR\vreplication\x12?\n" +
@@ -452,7 +472,12 @@ const file_kindred_v1_bucket_proto_rawDesc = "" +
 	"\fmax_siblings\x18\r \x01(\rR\vmaxSiblings\x12:\n" +
 	"\vdefault_ttl\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"defaultTtl\x12&\n" +
-	"\x0fmax_value_bytes\x18\x11 \x01(\x04R\rmaxValueBytesJ\x04\b\x03\x10\x04J\x04\b\t\x10\n" +
+	"\x0fmax_value_bytes\x18\x11 \x01(\x04R\rmaxValueBytes\x126\n" +
+	"\x06copies\x18\x14 \x03(\v2\x1e.kindred.v1.Bucket.CopiesEntryR\x06copies\x12#\n" +
+	"\rleader_region\x18\x15 \x01(\tR\fleaderRegion\x1a9\n" +
+	"\vCopiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01J\x04\b\x03\x10\x04J\x04\b\t\x10\n" +
 	"J\x04\b\n" +
 	"\x10\vJ\x04\b\x0f\x10\x10J\x04\b\x10\x10\x11J\x04\b\x12\x10\x13J\x04\b\x13\x10\x14R\vdatacentersR\x0emerge_functionR\n" +
 	"write_modeR\x12idempotency_windowR\x11tombstone_min_ageR\x05quotaR\x0estorage_engine\"&\n" +
@@ -492,7 +517,7 @@ func file_kindred_v1_bucket_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_bucket_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kindred_v1_bucket_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_kindred_v1_bucket_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_kindred_v1_bucket_proto_goTypes = []any{
 	(ConflictPolicy)(0),         // 0: kindred.v1.ConflictPolicy
 	(*Bucket)(nil),              // 1: kindred.v1.Bucket
@@ -500,31 +525,33 @@ var file_kindred_v1_bucket_proto_goTypes = []any{
 	(*GetBucketResponse)(nil),   // 3: kindred.v1.GetBucketResponse
 	(*ListBucketsRequest)(nil),  // 4: kindred.v1.ListBucketsRequest
 	(*ListBucketsResponse)(nil), // 5: kindred.v1.ListBucketsResponse
-	(ConsistencyLevel)(0),       // 6: kindred.v1.ConsistencyLevel
-	(Handoff)(0),                // 7: kindred.v1.Handoff
-	(Durability)(0),             // 8: kindred.v1.Durability
-	(BlindWrite)(0),             // 9: kindred.v1.BlindWrite
-	(*durationpb.Duration)(nil), // 10: google.protobuf.Duration
+	nil,                         // 6: kindred.v1.Bucket.CopiesEntry
+	(ConsistencyLevel)(0),       // 7: kindred.v1.ConsistencyLevel
+	(Handoff)(0),                // 8: kindred.v1.Handoff
+	(Durability)(0),             // 9: kindred.v1.Durability
+	(BlindWrite)(0),             // 10: kindred.v1.BlindWrite
+	(*durationpb.Duration)(nil), // 11: google.protobuf.Duration
 }
 var file_kindred_v1_bucket_proto_depIdxs = []int32{
-	6,  // 0: kindred.v1.Bucket.default_read:type_name -> kindred.v1.ConsistencyLevel
-	6,  // 1: kindred.v1.Bucket.default_write:type_name -> kindred.v1.ConsistencyLevel
-	7,  // 2: kindred.v1.Bucket.default_handoff:type_name -> kindred.v1.Handoff
-	8,  // 3: kindred.v1.Bucket.default_durability:type_name -> kindred.v1.Durability
+	7,  // 0: kindred.v1.Bucket.default_read:type_name -> kindred.v1.ConsistencyLevel
+	7,  // 1: kindred.v1.Bucket.default_write:type_name -> kindred.v1.ConsistencyLevel
+	8,  // 2: kindred.v1.Bucket.default_handoff:type_name -> kindred.v1.Handoff
+	9,  // 3: kindred.v1.Bucket.default_durability:type_name -> kindred.v1.Durability
 	0,  // 4: kindred.v1.Bucket.conflict_policy:type_name -> kindred.v1.ConflictPolicy
-	9,  // 5: kindred.v1.Bucket.default_blind_write:type_name -> kindred.v1.BlindWrite
-	10, // 6: kindred.v1.Bucket.default_ttl:type_name -> google.protobuf.Duration
-	1,  // 7: kindred.v1.GetBucketResponse.bucket:type_name -> kindred.v1.Bucket
-	1,  // 8: kindred.v1.ListBucketsResponse.buckets:type_name -> kindred.v1.Bucket
-	2,  // 9: kindred.v1.BucketService.GetBucket:input_type -> kindred.v1.GetBucketRequest
-	4,  // 10: kindred.v1.BucketService.ListBuckets:input_type -> kindred.v1.ListBucketsRequest
-	3,  // 11: kindred.v1.BucketService.GetBucket:output_type -> kindred.v1.GetBucketResponse
-	5,  // 12: kindred.v1.BucketService.ListBuckets:output_type -> kindred.v1.ListBucketsResponse
-	11, // [11:13] is the sub-list for method output_type
-	9,  // [9:11] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 5: kindred.v1.Bucket.default_blind_write:type_name -> kindred.v1.BlindWrite
+	11, // 6: kindred.v1.Bucket.default_ttl:type_name -> google.protobuf.Duration
+	6,  // 7: kindred.v1.Bucket.copies:type_name -> kindred.v1.Bucket.CopiesEntry
+	1,  // 8: kindred.v1.GetBucketResponse.bucket:type_name -> kindred.v1.Bucket
+	1,  // 9: kindred.v1.ListBucketsResponse.buckets:type_name -> kindred.v1.Bucket
+	2,  // 10: kindred.v1.BucketService.GetBucket:input_type -> kindred.v1.GetBucketRequest
+	4,  // 11: kindred.v1.BucketService.ListBuckets:input_type -> kindred.v1.ListBucketsRequest
+	3,  // 12: kindred.v1.BucketService.GetBucket:output_type -> kindred.v1.GetBucketResponse
+	5,  // 13: kindred.v1.BucketService.ListBuckets:output_type -> kindred.v1.ListBucketsResponse
+	12, // [12:14] is the sub-list for method output_type
+	10, // [10:12] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_bucket_proto_init() }
@@ -539,7 +566,7 @@ func file_kindred_v1_bucket_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_bucket_proto_rawDesc), len(file_kindred_v1_bucket_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -198,11 +198,11 @@ func (x ClusterChange_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ClusterChange_State.Descriptor instead.
 func (ClusterChange_State) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{16, 0}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{18, 0}
 }
 
-// A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights` and `zones` must be
-// non-empty.
+// A request to plan a membership change. At least one of `add`, `remove`, `replace`, `weights`, `zones`, `name_region`,
+// `copies` and `remove_regions` must be non-empty.
 type PlanChangeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The IDs of waiting nodes to add.
@@ -217,7 +217,23 @@ type PlanChangeRequest struct {
 	Zones map[string]string `protobuf:"bytes,5,rep,name=zones,proto3" json:"zones,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The IDs of members that are permanently lost. You must remove or replace these members in the same change. Their
 	// stores can never rejoin the cluster.
-	Lost          []string `protobuf:"bytes,6,rep,name=lost,proto3" json:"lost,omitempty"`
+	Lost []string `protobuf:"bytes,6,rep,name=lost,proto3" json:"lost,omitempty"`
+	// Puts all members and all copies of a cluster without regions into a region with this name. No data moves. You can't
+	// undo this change or combine it with another one.
+	NameRegion string `protobuf:"bytes,7,opt,name=name_region,json=nameRegion,proto3" json:"name_region,omitempty"`
+	// New copies by bucket name. The name `*` stands for every bucket that has no entry of its own.
+	Copies map[string]*RegionCopies `protobuf:"bytes,8,rep,name=copies,proto3" json:"copies,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The default level of the buckets that gain their second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
+	// replaces their default read and write levels if those are one of these three, as soon as the change starts.
+	// Required if a bucket that isn't linearizable gains its second region.
+	Level ConsistencyLevel `protobuf:"varint,9,opt,name=level,proto3,enum=kindred.v1.ConsistencyLevel" json:"level,omitempty"`
+	// The regions to remove, with all their members and copies. Every bucket must keep at least one copy.
+	RemoveRegions []string `protobuf:"bytes,10,rep,name=remove_regions,json=removeRegions,proto3" json:"remove_regions,omitempty"`
+	// Whether the regions in `remove_regions` are permanently lost, along with the writes that they haven't replicated
+	// yet. Their members must be down. Requires `confirm`.
+	RegionsLost bool `protobuf:"varint,11,opt,name=regions_lost,json=regionsLost,proto3" json:"regions_lost,omitempty"`
+	// The name of the cluster, to confirm `regions_lost`.
+	Confirm       string `protobuf:"bytes,12,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -294,6 +310,198 @@ func (x *PlanChangeRequest) GetLost() []string {
 	return nil
 }
 
+func (x *PlanChangeRequest) GetNameRegion() string {
+	if x != nil {
+		return x.NameRegion
+	}
+	return ""
+}
+
+func (x *PlanChangeRequest) GetCopies() map[string]*RegionCopies {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *PlanChangeRequest) GetLevel() ConsistencyLevel {
+	if x != nil {
+		return x.Level
+	}
+	return ConsistencyLevel_CONSISTENCY_LEVEL_UNSPECIFIED
+}
+
+func (x *PlanChangeRequest) GetRemoveRegions() []string {
+	if x != nil {
+		return x.RemoveRegions
+	}
+	return nil
+}
+
+func (x *PlanChangeRequest) GetRegionsLost() bool {
+	if x != nil {
+		return x.RegionsLost
+	}
+	return false
+}
+
+func (x *PlanChangeRequest) GetConfirm() string {
+	if x != nil {
+		return x.Confirm
+	}
+	return ""
+}
+
+// Where a bucket keeps its replicas.
+type RegionCopies struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of replicas in each region, up to 15 in total. A region that isn't listed gets none.
+	Regions       map[string]uint32 `protobuf:"bytes,1,rep,name=regions,proto3" json:"regions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionCopies) Reset() {
+	*x = RegionCopies{}
+	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionCopies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionCopies) ProtoMessage() {}
+
+func (x *RegionCopies) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionCopies.ProtoReflect.Descriptor instead.
+func (*RegionCopies) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RegionCopies) GetRegions() map[string]uint32 {
+	if x != nil {
+		return x.Regions
+	}
+	return nil
+}
+
+// What the permanent loss of one region would mean.
+type RegionLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the region.
+	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
+	// Whether the other regions lack a majority of the voters. You would then have to call `RecoverCluster` before you
+	// could remove the region.
+	NeedsRecovery bool `protobuf:"varint,2,opt,name=needs_recovery,json=needsRecovery,proto3" json:"needs_recovery,omitempty"`
+	// The buckets that have no copies in the region, and so would be unaffected.
+	UnaffectedBuckets []string `protobuf:"bytes,3,rep,name=unaffected_buckets,json=unaffectedBuckets,proto3" json:"unaffected_buckets,omitempty"`
+	// The buckets that have a majority of their copies elsewhere. `QUORUM` and linearizable requests would keep working,
+	// and writes at those levels would survive.
+	AvailableBuckets []string `protobuf:"bytes,4,rep,name=available_buckets,json=availableBuckets,proto3" json:"available_buckets,omitempty"`
+	// The buckets that have exactly half of their copies elsewhere. `QUORUM` and linearizable writes would survive, but
+	// requests at those levels would fail until you remove the region.
+	DurableBuckets []string `protobuf:"bytes,5,rep,name=durable_buckets,json=durableBuckets,proto3" json:"durable_buckets,omitempty"`
+	// The buckets that have a minority of their copies elsewhere. Only writes at `EACH_QUORUM` or `ALL` would be certain
+	// to survive.
+	MinorityBuckets []string `protobuf:"bytes,6,rep,name=minority_buckets,json=minorityBuckets,proto3" json:"minority_buckets,omitempty"`
+	// The buckets that have all their copies in the region. Their keys would be lost.
+	LostBuckets   []string `protobuf:"bytes,7,rep,name=lost_buckets,json=lostBuckets,proto3" json:"lost_buckets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionLoss) Reset() {
+	*x = RegionLoss{}
+	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionLoss) ProtoMessage() {}
+
+func (x *RegionLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionLoss.ProtoReflect.Descriptor instead.
+func (*RegionLoss) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RegionLoss) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *RegionLoss) GetNeedsRecovery() bool {
+	if x != nil {
+		return x.NeedsRecovery
+	}
+	return false
+}
+
+func (x *RegionLoss) GetUnaffectedBuckets() []string {
+	if x != nil {
+		return x.UnaffectedBuckets
+	}
+	return nil
+}
+
+func (x *RegionLoss) GetAvailableBuckets() []string {
+	if x != nil {
+		return x.AvailableBuckets
+	}
+	return nil
+}
+
+func (x *RegionLoss) GetDurableBuckets() []string {
+	if x != nil {
+		return x.DurableBuckets
+	}
+	return nil
+}
+
+func (x *RegionLoss) GetMinorityBuckets() []string {
+	if x != nil {
+		return x.MinorityBuckets
+	}
+	return nil
+}
+
+func (x *RegionLoss) GetLostBuckets() []string {
+	if x != nil {
+		return x.LostBuckets
+	}
+	return nil
+}
+
 // The replacement of one member with a waiting node. The new node takes over the member's partitions, so no other data
 // moves.
 type Replacement struct {
@@ -308,7 +516,7 @@ type Replacement struct {
 
 func (x *Replacement) Reset() {
 	*x = Replacement{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -320,7 +528,7 @@ func (x *Replacement) String() string {
 func (*Replacement) ProtoMessage() {}
 
 func (x *Replacement) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[1]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -333,7 +541,7 @@ func (x *Replacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replacement.ProtoReflect.Descriptor instead.
 func (*Replacement) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Replacement) GetOldId() string {
@@ -361,7 +569,7 @@ type PlanChangeResponse struct {
 
 func (x *PlanChangeResponse) Reset() {
 	*x = PlanChangeResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -373,7 +581,7 @@ func (x *PlanChangeResponse) String() string {
 func (*PlanChangeResponse) ProtoMessage() {}
 
 func (x *PlanChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[2]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -386,7 +594,7 @@ func (x *PlanChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanChangeResponse.ProtoReflect.Descriptor instead.
 func (*PlanChangeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PlanChangeResponse) GetPlan() *ChangePlan {
@@ -405,19 +613,24 @@ type ChangePlan struct {
 	MapNumber uint64 `protobuf:"varint,2,opt,name=map_number,json=mapNumber,proto3" json:"map_number,omitempty"`
 	// The number of partition copies that move to another node.
 	CopiesMoved uint32 `protobuf:"varint,3,opt,name=copies_moved,json=copiesMoved,proto3" json:"copies_moved,omitempty"`
-	// The total number of partition copies: the number of partitions times the replication factor.
+	// The total number of partition copies: the number of partitions times the replication factor. In a cluster with
+	// regions, all counts in the plan are summed over the distinct placements of the buckets.
 	Copies uint32 `protobuf:"varint,4,opt,name=copies,proto3" json:"copies,omitempty"`
 	// All members, including joining and leaving nodes, sorted by ID.
 	Members []*PlannedMember `protobuf:"bytes,5,rep,name=members,proto3" json:"members,omitempty"`
 	// Notes to read before you apply the plan. Each note is one sentence.
-	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
+	// What the loss of each region would mean after the change, sorted by region. Empty if the cluster has no regions.
+	RegionLosses []*RegionLoss `protobuf:"bytes,7,rep,name=region_losses,json=regionLosses,proto3" json:"region_losses,omitempty"`
+	// The buckets whose copies the plan changes.
+	Buckets       []*BucketCopies `protobuf:"bytes,8,rep,name=buckets,proto3" json:"buckets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangePlan) Reset() {
 	*x = ChangePlan{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -429,7 +642,7 @@ func (x *ChangePlan) String() string {
 func (*ChangePlan) ProtoMessage() {}
 
 func (x *ChangePlan) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[3]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -442,7 +655,7 @@ func (x *ChangePlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlan.ProtoReflect.Descriptor instead.
 func (*ChangePlan) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ChangePlan) GetId() string {
@@ -487,6 +700,20 @@ func (x *ChangePlan) GetNotes() []string {
 	return nil
 }
 
+func (x *ChangePlan) GetRegionLosses() []*RegionLoss {
+	if x != nil {
+		return x.RegionLosses
+	}
+	return nil
+}
+
+func (x *ChangePlan) GetBuckets() []*BucketCopies {
+	if x != nil {
+		return x.Buckets
+	}
+	return nil
+}
+
 // The effect of a plan on one node.
 type PlannedMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -504,7 +731,7 @@ type PlannedMember struct {
 
 func (x *PlannedMember) Reset() {
 	*x = PlannedMember{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +743,7 @@ func (x *PlannedMember) String() string {
 func (*PlannedMember) ProtoMessage() {}
 
 func (x *PlannedMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[4]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +756,7 @@ func (x *PlannedMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMember.ProtoReflect.Descriptor instead.
 func (*PlannedMember) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlannedMember) GetId() string {
@@ -571,7 +798,7 @@ type ApplyChangeRequest struct {
 
 func (x *ApplyChangeRequest) Reset() {
 	*x = ApplyChangeRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -583,7 +810,7 @@ func (x *ApplyChangeRequest) String() string {
 func (*ApplyChangeRequest) ProtoMessage() {}
 
 func (x *ApplyChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[5]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -596,7 +823,7 @@ func (x *ApplyChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyChangeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyChangeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ApplyChangeRequest) GetPlanId() string {
@@ -610,14 +837,16 @@ func (x *ApplyChangeRequest) GetPlanId() string {
 type ApplyChangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The map version in which the change starts.
-	MapNumber     uint64 `protobuf:"varint,1,opt,name=map_number,json=mapNumber,proto3" json:"map_number,omitempty"`
+	MapNumber uint64 `protobuf:"varint,1,opt,name=map_number,json=mapNumber,proto3" json:"map_number,omitempty"`
+	// Whether the change is already complete, because it only named the cluster's region. It is unset otherwise.
+	IsComplete    *bool `protobuf:"varint,2,opt,name=is_complete,json=isComplete,proto3,oneof" json:"is_complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ApplyChangeResponse) Reset() {
 	*x = ApplyChangeResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -629,7 +858,7 @@ func (x *ApplyChangeResponse) String() string {
 func (*ApplyChangeResponse) ProtoMessage() {}
 
 func (x *ApplyChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[6]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -642,7 +871,7 @@ func (x *ApplyChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyChangeResponse.ProtoReflect.Descriptor instead.
 func (*ApplyChangeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ApplyChangeResponse) GetMapNumber() uint64 {
@@ -650,6 +879,13 @@ func (x *ApplyChangeResponse) GetMapNumber() uint64 {
 		return x.MapNumber
 	}
 	return 0
+}
+
+func (x *ApplyChangeResponse) GetIsComplete() bool {
+	if x != nil && x.IsComplete != nil {
+		return *x.IsComplete
+	}
+	return false
 }
 
 // A request to roll back the change in progress.
@@ -663,7 +899,7 @@ type AbortChangeRequest struct {
 
 func (x *AbortChangeRequest) Reset() {
 	*x = AbortChangeRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +911,7 @@ func (x *AbortChangeRequest) String() string {
 func (*AbortChangeRequest) ProtoMessage() {}
 
 func (x *AbortChangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[7]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +924,7 @@ func (x *AbortChangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortChangeRequest.ProtoReflect.Descriptor instead.
 func (*AbortChangeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AbortChangeRequest) GetLost() []string {
@@ -709,7 +945,7 @@ type AbortChangeResponse struct {
 
 func (x *AbortChangeResponse) Reset() {
 	*x = AbortChangeResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +957,7 @@ func (x *AbortChangeResponse) String() string {
 func (*AbortChangeResponse) ProtoMessage() {}
 
 func (x *AbortChangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[8]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +970,7 @@ func (x *AbortChangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortChangeResponse.ProtoReflect.Descriptor instead.
 func (*AbortChangeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AbortChangeResponse) GetMapNumber() uint64 {
@@ -751,14 +987,16 @@ type RecoverClusterRequest struct {
 	// stored only on those members is lost. Leave the list empty if voters have lost their disks but all members are up.
 	Lost []string `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
 	// The name of the cluster, to confirm that you want to recover it. Required.
-	Confirm       string `protobuf:"bytes,2,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	Confirm string `protobuf:"bytes,2,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	// The regions that are permanently lost. All their members are added to `lost`.
+	LostRegions   []string `protobuf:"bytes,3,rep,name=lost_regions,json=lostRegions,proto3" json:"lost_regions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecoverClusterRequest) Reset() {
 	*x = RecoverClusterRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -770,7 +1008,7 @@ func (x *RecoverClusterRequest) String() string {
 func (*RecoverClusterRequest) ProtoMessage() {}
 
 func (x *RecoverClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[9]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -783,7 +1021,7 @@ func (x *RecoverClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverClusterRequest.ProtoReflect.Descriptor instead.
 func (*RecoverClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RecoverClusterRequest) GetLost() []string {
@@ -798,6 +1036,13 @@ func (x *RecoverClusterRequest) GetConfirm() string {
 		return x.Confirm
 	}
 	return ""
+}
+
+func (x *RecoverClusterRequest) GetLostRegions() []string {
+	if x != nil {
+		return x.LostRegions
+	}
+	return nil
 }
 
 // The result of a recovery. The partition counts apply to the buckets with the lowest replication factor.
@@ -821,7 +1066,7 @@ type RecoverClusterResponse struct {
 
 func (x *RecoverClusterResponse) Reset() {
 	*x = RecoverClusterResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +1078,7 @@ func (x *RecoverClusterResponse) String() string {
 func (*RecoverClusterResponse) ProtoMessage() {}
 
 func (x *RecoverClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[10]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +1091,7 @@ func (x *RecoverClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverClusterResponse.ProtoReflect.Descriptor instead.
 func (*RecoverClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RecoverClusterResponse) GetMapNumber() uint64 {
@@ -900,7 +1145,7 @@ type GetClusterStatusRequest struct {
 
 func (x *GetClusterStatusRequest) Reset() {
 	*x = GetClusterStatusRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1157,7 @@ func (x *GetClusterStatusRequest) String() string {
 func (*GetClusterStatusRequest) ProtoMessage() {}
 
 func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[11]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1170,7 @@ func (x *GetClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 // The membership status.
@@ -939,7 +1184,7 @@ type GetClusterStatusResponse struct {
 
 func (x *GetClusterStatusResponse) Reset() {
 	*x = GetClusterStatusResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -951,7 +1196,7 @@ func (x *GetClusterStatusResponse) String() string {
 func (*GetClusterStatusResponse) ProtoMessage() {}
 
 func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[12]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -964,7 +1209,7 @@ func (x *GetClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetClusterStatusResponse) GetStatus() *ClusterStatus {
@@ -991,13 +1236,15 @@ type ClusterStatus struct {
 	WaitsFor []string `protobuf:"bytes,5,rep,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	// Deleted buckets whose keys may still be stored on some members. Their names can't be reused yet.
 	DroppedBuckets []string `protobuf:"bytes,6,rep,name=dropped_buckets,json=droppedBuckets,proto3" json:"dropped_buckets,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the loss of each region would mean now, sorted by region. Empty if the cluster has no regions.
+	RegionLosses  []*RegionLoss `protobuf:"bytes,7,rep,name=region_losses,json=regionLosses,proto3" json:"region_losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterStatus) Reset() {
 	*x = ClusterStatus{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1009,7 +1256,7 @@ func (x *ClusterStatus) String() string {
 func (*ClusterStatus) ProtoMessage() {}
 
 func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[13]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1022,7 +1269,7 @@ func (x *ClusterStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatus.ProtoReflect.Descriptor instead.
 func (*ClusterStatus) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClusterStatus) GetClusterId() string {
@@ -1067,6 +1314,13 @@ func (x *ClusterStatus) GetDroppedBuckets() []string {
 	return nil
 }
 
+func (x *ClusterStatus) GetRegionLosses() []*RegionLoss {
+	if x != nil {
+		return x.RegionLosses
+	}
+	return nil
+}
+
 // A member or a waiting node.
 type ClusterMember struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1088,14 +1342,16 @@ type ClusterMember struct {
 	// Whether the node is a voter.
 	Decides bool `protobuf:"varint,8,opt,name=decides,proto3" json:"decides,omitempty"`
 	// The node's progress in the current change. It is unset if no change is in progress or the node didn't respond.
-	Progress      *MemberProgress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
+	Progress *MemberProgress `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The region of the node. It is unset if the node has none.
+	Region        *string `protobuf:"bytes,10,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClusterMember) Reset() {
 	*x = ClusterMember{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1363,7 @@ func (x *ClusterMember) String() string {
 func (*ClusterMember) ProtoMessage() {}
 
 func (x *ClusterMember) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[14]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1376,7 @@ func (x *ClusterMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMember.ProtoReflect.Descriptor instead.
 func (*ClusterMember) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClusterMember) GetId() string {
@@ -1186,6 +1442,13 @@ func (x *ClusterMember) GetProgress() *MemberProgress {
 	return nil
 }
 
+func (x *ClusterMember) GetRegion() string {
+	if x != nil && x.Region != nil {
+		return *x.Region
+	}
+	return ""
+}
+
 // The progress of one node in a change.
 type MemberProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1205,7 +1468,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1480,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[15]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1493,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MemberProgress) GetDone() bool {
@@ -1288,7 +1551,7 @@ type ClusterChange struct {
 
 func (x *ClusterChange) Reset() {
 	*x = ClusterChange{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1563,7 @@ func (x *ClusterChange) String() string {
 func (*ClusterChange) ProtoMessage() {}
 
 func (x *ClusterChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[16]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1576,7 @@ func (x *ClusterChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChange.ProtoReflect.Descriptor instead.
 func (*ClusterChange) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterChange) GetState() ClusterChange_State {
@@ -1359,14 +1622,18 @@ type BucketCopies struct {
 	// The replication factor before the change.
 	CopiesBefore uint32 `protobuf:"varint,2,opt,name=copies_before,json=copiesBefore,proto3" json:"copies_before,omitempty"`
 	// The replication factor after the change.
-	CopiesAfter   uint32 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
+	CopiesAfter uint32 `protobuf:"varint,3,opt,name=copies_after,json=copiesAfter,proto3" json:"copies_after,omitempty"`
+	// The copies in each region before the change. It is unset if the cluster has no regions.
+	RegionsBefore *RegionCopies `protobuf:"bytes,4,opt,name=regions_before,json=regionsBefore,proto3" json:"regions_before,omitempty"`
+	// The copies in each region after the change. It is unset if the cluster has no regions.
+	RegionsAfter  *RegionCopies `protobuf:"bytes,5,opt,name=regions_after,json=regionsAfter,proto3" json:"regions_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BucketCopies) Reset() {
 	*x = BucketCopies{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1645,7 @@ func (x *BucketCopies) String() string {
 func (*BucketCopies) ProtoMessage() {}
 
 func (x *BucketCopies) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[17]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1658,7 @@ func (x *BucketCopies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BucketCopies.ProtoReflect.Descriptor instead.
 func (*BucketCopies) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BucketCopies) GetName() string {
@@ -1415,13 +1682,29 @@ func (x *BucketCopies) GetCopiesAfter() uint32 {
 	return 0
 }
 
+func (x *BucketCopies) GetRegionsBefore() *RegionCopies {
+	if x != nil {
+		return x.RegionsBefore
+	}
+	return nil
+}
+
+func (x *BucketCopies) GetRegionsAfter() *RegionCopies {
+	if x != nil {
+		return x.RegionsAfter
+	}
+	return nil
+}
+
 // A request to create a bucket.
 type CreateBucketRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the bucket. Required.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The settings of the bucket, with the same names and values as in a configuration file. For example, use the key
-	// `ttl_ms` with the value `1800000`. Omitted settings use their defaults.
+	// `ttl_ms` with the value `1800000`. Omitted settings use their defaults. You can also write `copies` as
+	// `eu=3,us=3`. In a cluster with regions, a bucket without `copies` or `replication` gets the copies of the `default`
+	// bucket.
 	Settings      map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1429,7 +1712,7 @@ type CreateBucketRequest struct {
 
 func (x *CreateBucketRequest) Reset() {
 	*x = CreateBucketRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1441,7 +1724,7 @@ func (x *CreateBucketRequest) String() string {
 func (*CreateBucketRequest) ProtoMessage() {}
 
 func (x *CreateBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[18]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1454,7 +1737,7 @@ func (x *CreateBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBucketRequest.ProtoReflect.Descriptor instead.
 func (*CreateBucketRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CreateBucketRequest) GetName() string {
@@ -1482,7 +1765,7 @@ type CreateBucketResponse struct {
 
 func (x *CreateBucketResponse) Reset() {
 	*x = CreateBucketResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1494,7 +1777,7 @@ func (x *CreateBucketResponse) String() string {
 func (*CreateBucketResponse) ProtoMessage() {}
 
 func (x *CreateBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[19]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1507,7 +1790,7 @@ func (x *CreateBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateBucketResponse.ProtoReflect.Descriptor instead.
 func (*CreateBucketResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreateBucketResponse) GetMapNumber() uint64 {
@@ -1523,8 +1806,9 @@ type UpdateBucketRequest struct {
 	// The name of the bucket. Required.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The settings to change, in the same format as `CreateBucketRequest.settings`. An empty value restores the default.
-	// You can't change `conflict_policy`. If you change `replication`, the cluster starts copying keys to new replicas or
-	// removing them from old ones.
+	// You can't change `conflict_policy`. If you change `replication` or `copies`, the cluster starts copying keys to new
+	// replicas or removing them from old ones. To give a bucket its second region, you must also set `read_level` and
+	// `write_level`, unless the bucket is linearizable.
 	Settings      map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1532,7 +1816,7 @@ type UpdateBucketRequest struct {
 
 func (x *UpdateBucketRequest) Reset() {
 	*x = UpdateBucketRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1544,7 +1828,7 @@ func (x *UpdateBucketRequest) String() string {
 func (*UpdateBucketRequest) ProtoMessage() {}
 
 func (x *UpdateBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[20]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1557,7 +1841,7 @@ func (x *UpdateBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBucketRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBucketRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *UpdateBucketRequest) GetName() string {
@@ -1588,7 +1872,7 @@ type UpdateBucketResponse struct {
 
 func (x *UpdateBucketResponse) Reset() {
 	*x = UpdateBucketResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1884,7 @@ func (x *UpdateBucketResponse) String() string {
 func (*UpdateBucketResponse) ProtoMessage() {}
 
 func (x *UpdateBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[21]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1897,7 @@ func (x *UpdateBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBucketResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBucketResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UpdateBucketResponse) GetMapNumber() uint64 {
@@ -1641,7 +1925,7 @@ type DeleteBucketRequest struct {
 
 func (x *DeleteBucketRequest) Reset() {
 	*x = DeleteBucketRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1937,7 @@ func (x *DeleteBucketRequest) String() string {
 func (*DeleteBucketRequest) ProtoMessage() {}
 
 func (x *DeleteBucketRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[22]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1950,7 @@ func (x *DeleteBucketRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBucketRequest.ProtoReflect.Descriptor instead.
 func (*DeleteBucketRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteBucketRequest) GetName() string {
@@ -1687,7 +1971,7 @@ type DeleteBucketResponse struct {
 
 func (x *DeleteBucketResponse) Reset() {
 	*x = DeleteBucketResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1983,7 @@ func (x *DeleteBucketResponse) String() string {
 func (*DeleteBucketResponse) ProtoMessage() {}
 
 func (x *DeleteBucketResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[23]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1996,7 @@ func (x *DeleteBucketResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteBucketResponse.ProtoReflect.Descriptor instead.
 func (*DeleteBucketResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteBucketResponse) GetMapNumber() uint64 {
@@ -1731,7 +2015,7 @@ type ExportConfigurationRequest struct {
 
 func (x *ExportConfigurationRequest) Reset() {
 	*x = ExportConfigurationRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +2027,7 @@ func (x *ExportConfigurationRequest) String() string {
 func (*ExportConfigurationRequest) ProtoMessage() {}
 
 func (x *ExportConfigurationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[24]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +2040,7 @@ func (x *ExportConfigurationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportConfigurationRequest.ProtoReflect.Descriptor instead.
 func (*ExportConfigurationRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 // The current configuration.
@@ -1774,7 +2058,7 @@ type ExportConfigurationResponse struct {
 
 func (x *ExportConfigurationResponse) Reset() {
 	*x = ExportConfigurationResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1786,7 +2070,7 @@ func (x *ExportConfigurationResponse) String() string {
 func (*ExportConfigurationResponse) ProtoMessage() {}
 
 func (x *ExportConfigurationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[25]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1799,7 +2083,7 @@ func (x *ExportConfigurationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportConfigurationResponse.ProtoReflect.Descriptor instead.
 func (*ExportConfigurationResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExportConfigurationResponse) GetConfiguration() string {
@@ -1831,7 +2115,7 @@ type AdvanceRevisionsRequest struct {
 
 func (x *AdvanceRevisionsRequest) Reset() {
 	*x = AdvanceRevisionsRequest{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +2127,7 @@ func (x *AdvanceRevisionsRequest) String() string {
 func (*AdvanceRevisionsRequest) ProtoMessage() {}
 
 func (x *AdvanceRevisionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[26]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +2140,7 @@ func (x *AdvanceRevisionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRevisionsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRevisionsRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdvanceRevisionsRequest) GetBucket() string {
@@ -1885,7 +2169,7 @@ type AdvanceRevisionsResponse struct {
 
 func (x *AdvanceRevisionsResponse) Reset() {
 	*x = AdvanceRevisionsResponse{}
-	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +2181,7 @@ func (x *AdvanceRevisionsResponse) String() string {
 func (*AdvanceRevisionsResponse) ProtoMessage() {}
 
 func (x *AdvanceRevisionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_cluster_proto_msgTypes[27]
+	mi := &file_kindred_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +2194,7 @@ func (x *AdvanceRevisionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRevisionsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceRevisionsResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_kindred_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AdvanceRevisionsResponse) GetRevisionFloor() uint64 {
@@ -1925,26 +2209,51 @@ var File_kindred_v1_cluster_proto protoreflect.FileDescriptor
 const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18kindred/v1/cluster.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\"\x80\x03\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x16kindred/v1/types.proto\"\xd1\x05\n" +
 	"\x11PlanChangeRequest\x12\x10\n" +
 	"\x03add\x18\x01 \x03(\tR\x03add\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x121\n" +
 	"\areplace\x18\x03 \x03(\v2\x17.kindred.v1.ReplacementR\areplace\x12D\n" +
 	"\aweights\x18\x04 \x03(\v2*.kindred.v1.PlanChangeRequest.WeightsEntryR\aweights\x12>\n" +
 	"\x05zones\x18\x05 \x03(\v2(.kindred.v1.PlanChangeRequest.ZonesEntryR\x05zones\x12\x12\n" +
-	"\x04lost\x18\x06 \x03(\tR\x04lost\x1a:\n" +
+	"\x04lost\x18\x06 \x03(\tR\x04lost\x12\x1f\n" +
+	"\vname_region\x18\a \x01(\tR\n" +
+	"nameRegion\x12A\n" +
+	"\x06copies\x18\b \x03(\v2).kindred.v1.PlanChangeRequest.CopiesEntryR\x06copies\x122\n" +
+	"\x05level\x18\t \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelR\x05level\x12%\n" +
+	"\x0eremove_regions\x18\n" +
+	" \x03(\tR\rremoveRegions\x12!\n" +
+	"\fregions_lost\x18\v \x01(\bR\vregionsLost\x12\x18\n" +
+	"\aconfirm\x18\f \x01(\tR\aconfirm\x1a:\n" +
 	"\fWeightsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a8\n" +
 	"\n" +
 	"ZonesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aS\n" +
+	"\vCopiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.kindred.v1.RegionCopiesR\x05value:\x028\x01\"\x8b\x01\n" +
+	"\fRegionCopies\x12?\n" +
+	"\aregions\x18\x01 \x03(\v2%.kindred.v1.RegionCopies.RegionsEntryR\aregions\x1a:\n" +
+	"\fRegionsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x9e\x02\n" +
+	"\n" +
+	"RegionLoss\x12\x16\n" +
+	"\x06region\x18\x01 \x01(\tR\x06region\x12%\n" +
+	"\x0eneeds_recovery\x18\x02 \x01(\bR\rneedsRecovery\x12-\n" +
+	"\x12unaffected_buckets\x18\x03 \x03(\tR\x11unaffectedBuckets\x12+\n" +
+	"\x11available_buckets\x18\x04 \x03(\tR\x10availableBuckets\x12'\n" +
+	"\x0fdurable_buckets\x18\x05 \x03(\tR\x0edurableBuckets\x12)\n" +
+	"\x10minority_buckets\x18\x06 \x03(\tR\x0fminorityBuckets\x12!\n" +
+	"\flost_buckets\x18\a \x03(\tR\vlostBuckets\";\n" +
 	"\vReplacement\x12\x15\n" +
 	"\x06old_id\x18\x01 \x01(\tR\x05oldId\x12\x15\n" +
 	"\x06new_id\x18\x02 \x01(\tR\x05newId\"@\n" +
 	"\x12PlanChangeResponse\x12*\n" +
-	"\x04plan\x18\x01 \x01(\v2\x16.kindred.v1.ChangePlanR\x04plan\"\xc1\x01\n" +
+	"\x04plan\x18\x01 \x01(\v2\x16.kindred.v1.ChangePlanR\x04plan\"\xb2\x02\n" +
 	"\n" +
 	"ChangePlan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
@@ -1953,25 +2262,31 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\fcopies_moved\x18\x03 \x01(\rR\vcopiesMoved\x12\x16\n" +
 	"\x06copies\x18\x04 \x01(\rR\x06copies\x123\n" +
 	"\amembers\x18\x05 \x03(\v2\x19.kindred.v1.PlannedMemberR\amembers\x12\x14\n" +
-	"\x05notes\x18\x06 \x03(\tR\x05notes\"\x90\x01\n" +
+	"\x05notes\x18\x06 \x03(\tR\x05notes\x12;\n" +
+	"\rregion_losses\x18\a \x03(\v2\x16.kindred.v1.RegionLossR\fregionLosses\x122\n" +
+	"\abuckets\x18\b \x03(\v2\x18.kindred.v1.BucketCopiesR\abuckets\"\x90\x01\n" +
 	"\rPlannedMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\rcopies_before\x18\x02 \x01(\rR\fcopiesBefore\x12!\n" +
 	"\fcopies_after\x18\x03 \x01(\rR\vcopiesAfter\x12'\n" +
 	"\x0fcopies_received\x18\x04 \x01(\rR\x0ecopiesReceived\"-\n" +
 	"\x12ApplyChangeRequest\x12\x17\n" +
-	"\aplan_id\x18\x01 \x01(\tR\x06planId\"4\n" +
+	"\aplan_id\x18\x01 \x01(\tR\x06planId\"j\n" +
 	"\x13ApplyChangeResponse\x12\x1d\n" +
 	"\n" +
-	"map_number\x18\x01 \x01(\x04R\tmapNumber\"(\n" +
+	"map_number\x18\x01 \x01(\x04R\tmapNumber\x12$\n" +
+	"\vis_complete\x18\x02 \x01(\bH\x00R\n" +
+	"isComplete\x88\x01\x01B\x0e\n" +
+	"\f_is_complete\"(\n" +
 	"\x12AbortChangeRequest\x12\x12\n" +
 	"\x04lost\x18\x01 \x03(\tR\x04lost\"4\n" +
 	"\x13AbortChangeResponse\x12\x1d\n" +
 	"\n" +
-	"map_number\x18\x01 \x01(\x04R\tmapNumber\"E\n" +
+	"map_number\x18\x01 \x01(\x04R\tmapNumber\"h\n" +
 	"\x15RecoverClusterRequest\x12\x12\n" +
 	"\x04lost\x18\x01 \x03(\tR\x04lost\x12\x18\n" +
-	"\aconfirm\x18\x02 \x01(\tR\aconfirm\"\xfc\x01\n" +
+	"\aconfirm\x18\x02 \x01(\tR\aconfirm\x12!\n" +
+	"\flost_regions\x18\x03 \x03(\tR\vlostRegions\"\xfc\x01\n" +
 	"\x16RecoverClusterResponse\x12\x1d\n" +
 	"\n" +
 	"map_number\x18\x01 \x01(\x04R\tmapNumber\x12\x1a\n" +
@@ -1984,7 +2299,7 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\x17partitions_without_copy\x18\x06 \x01(\rR\x15partitionsWithoutCopy\"\x19\n" +
 	"\x17GetClusterStatusRequest\"M\n" +
 	"\x18GetClusterStatusResponse\x121\n" +
-	"\x06status\x18\x01 \x01(\v2\x19.kindred.v1.ClusterStatusR\x06status\"\xfb\x01\n" +
+	"\x06status\x18\x01 \x01(\v2\x19.kindred.v1.ClusterStatusR\x06status\"\xb8\x02\n" +
 	"\rClusterStatus\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1d\n" +
@@ -1993,7 +2308,8 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\amembers\x18\x03 \x03(\v2\x19.kindred.v1.ClusterMemberR\amembers\x121\n" +
 	"\x06change\x18\x04 \x01(\v2\x19.kindred.v1.ClusterChangeR\x06change\x12\x1b\n" +
 	"\twaits_for\x18\x05 \x03(\tR\bwaitsFor\x12'\n" +
-	"\x0fdropped_buckets\x18\x06 \x03(\tR\x0edroppedBuckets\"\xb0\x02\n" +
+	"\x0fdropped_buckets\x18\x06 \x03(\tR\x0edroppedBuckets\x12;\n" +
+	"\rregion_losses\x18\a \x03(\v2\x16.kindred.v1.RegionLossR\fregionLosses\"\xd8\x02\n" +
 	"\rClusterMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12-\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x17.kindred.v1.MemberStateR\x05state\x12\x18\n" +
@@ -2003,7 +2319,10 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\x06weight\x18\x06 \x01(\x01R\x06weight\x12%\n" +
 	"\x0eowned_fraction\x18\a \x01(\x01R\rownedFraction\x12\x18\n" +
 	"\adecides\x18\b \x01(\bR\adecides\x126\n" +
-	"\bprogress\x18\t \x01(\v2\x1a.kindred.v1.MemberProgressR\bprogress\"\x9d\x01\n" +
+	"\bprogress\x18\t \x01(\v2\x1a.kindred.v1.MemberProgressR\bprogress\x12\x1b\n" +
+	"\x06region\x18\n" +
+	" \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
+	"\a_region\"\x9d\x01\n" +
 	"\x0eMemberProgress\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\bR\x04done\x12\x1e\n" +
 	"\n" +
@@ -2024,11 +2343,13 @@ const file_kindred_v1_cluster_proto_rawDesc = "" +
 	"\rSTATE_RUNNING\x10\x01\x12\x0e\n" +
 	"\n" +
 	"STATE_DONE\x10\x02\x12\x11\n" +
-	"\rSTATE_ABORTED\x10\x03\"j\n" +
+	"\rSTATE_ABORTED\x10\x03\"\xea\x01\n" +
 	"\fBucketCopies\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rcopies_before\x18\x02 \x01(\rR\fcopiesBefore\x12!\n" +
-	"\fcopies_after\x18\x03 \x01(\rR\vcopiesAfter\"\xb1\x01\n" +
+	"\fcopies_after\x18\x03 \x01(\rR\vcopiesAfter\x12?\n" +
+	"\x0eregions_before\x18\x04 \x01(\v2\x18.kindred.v1.RegionCopiesR\rregionsBefore\x12=\n" +
+	"\rregions_after\x18\x05 \x01(\v2\x18.kindred.v1.RegionCopiesR\fregionsAfter\"\xb1\x01\n" +
 	"\x13CreateBucketRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12I\n" +
 	"\bsettings\x18\x02 \x03(\v2-.kindred.v1.CreateBucketRequest.SettingsEntryR\bsettings\x1a;\n" +
@@ -2104,87 +2425,101 @@ func file_kindred_v1_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kindred_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_kindred_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_kindred_v1_cluster_proto_goTypes = []any{
 	(ChangeStep)(0),                     // 0: kindred.v1.ChangeStep
 	(MemberState)(0),                    // 1: kindred.v1.MemberState
 	(ClusterChange_State)(0),            // 2: kindred.v1.ClusterChange.State
 	(*PlanChangeRequest)(nil),           // 3: kindred.v1.PlanChangeRequest
-	(*Replacement)(nil),                 // 4: kindred.v1.Replacement
-	(*PlanChangeResponse)(nil),          // 5: kindred.v1.PlanChangeResponse
-	(*ChangePlan)(nil),                  // 6: kindred.v1.ChangePlan
-	(*PlannedMember)(nil),               // 7: kindred.v1.PlannedMember
-	(*ApplyChangeRequest)(nil),          // 8: kindred.v1.ApplyChangeRequest
-	(*ApplyChangeResponse)(nil),         // 9: kindred.v1.ApplyChangeResponse
-	(*AbortChangeRequest)(nil),          // 10: kindred.v1.AbortChangeRequest
-	(*AbortChangeResponse)(nil),         // 11: kindred.v1.AbortChangeResponse
-	(*RecoverClusterRequest)(nil),       // 12: kindred.v1.RecoverClusterRequest
-	(*RecoverClusterResponse)(nil),      // 13: kindred.v1.RecoverClusterResponse
-	(*GetClusterStatusRequest)(nil),     // 14: kindred.v1.GetClusterStatusRequest
-	(*GetClusterStatusResponse)(nil),    // 15: kindred.v1.GetClusterStatusResponse
-	(*ClusterStatus)(nil),               // 16: kindred.v1.ClusterStatus
-	(*ClusterMember)(nil),               // 17: kindred.v1.ClusterMember
-	(*MemberProgress)(nil),              // 18: kindred.v1.MemberProgress
-	(*ClusterChange)(nil),               // 19: kindred.v1.ClusterChange
-	(*BucketCopies)(nil),                // 20: kindred.v1.BucketCopies
-	(*CreateBucketRequest)(nil),         // 21: kindred.v1.CreateBucketRequest
-	(*CreateBucketResponse)(nil),        // 22: kindred.v1.CreateBucketResponse
-	(*UpdateBucketRequest)(nil),         // 23: kindred.v1.UpdateBucketRequest
-	(*UpdateBucketResponse)(nil),        // 24: kindred.v1.UpdateBucketResponse
-	(*DeleteBucketRequest)(nil),         // 25: kindred.v1.DeleteBucketRequest
-	(*DeleteBucketResponse)(nil),        // 26: kindred.v1.DeleteBucketResponse
-	(*ExportConfigurationRequest)(nil),  // 27: kindred.v1.ExportConfigurationRequest
-	(*ExportConfigurationResponse)(nil), // 28: kindred.v1.ExportConfigurationResponse
-	(*AdvanceRevisionsRequest)(nil),     // 29: kindred.v1.AdvanceRevisionsRequest
-	(*AdvanceRevisionsResponse)(nil),    // 30: kindred.v1.AdvanceRevisionsResponse
-	nil,                                 // 31: kindred.v1.PlanChangeRequest.WeightsEntry
-	nil,                                 // 32: kindred.v1.PlanChangeRequest.ZonesEntry
-	nil,                                 // 33: kindred.v1.CreateBucketRequest.SettingsEntry
-	nil,                                 // 34: kindred.v1.UpdateBucketRequest.SettingsEntry
-	(*durationpb.Duration)(nil),         // 35: google.protobuf.Duration
+	(*RegionCopies)(nil),                // 4: kindred.v1.RegionCopies
+	(*RegionLoss)(nil),                  // 5: kindred.v1.RegionLoss
+	(*Replacement)(nil),                 // 6: kindred.v1.Replacement
+	(*PlanChangeResponse)(nil),          // 7: kindred.v1.PlanChangeResponse
+	(*ChangePlan)(nil),                  // 8: kindred.v1.ChangePlan
+	(*PlannedMember)(nil),               // 9: kindred.v1.PlannedMember
+	(*ApplyChangeRequest)(nil),          // 10: kindred.v1.ApplyChangeRequest
+	(*ApplyChangeResponse)(nil),         // 11: kindred.v1.ApplyChangeResponse
+	(*AbortChangeRequest)(nil),          // 12: kindred.v1.AbortChangeRequest
+	(*AbortChangeResponse)(nil),         // 13: kindred.v1.AbortChangeResponse
+	(*RecoverClusterRequest)(nil),       // 14: kindred.v1.RecoverClusterRequest
+	(*RecoverClusterResponse)(nil),      // 15: kindred.v1.RecoverClusterResponse
+	(*GetClusterStatusRequest)(nil),     // 16: kindred.v1.GetClusterStatusRequest
+	(*GetClusterStatusResponse)(nil),    // 17: kindred.v1.GetClusterStatusResponse
+	(*ClusterStatus)(nil),               // 18: kindred.v1.ClusterStatus
+	(*ClusterMember)(nil),               // 19: kindred.v1.ClusterMember
+	(*MemberProgress)(nil),              // 20: kindred.v1.MemberProgress
+	(*ClusterChange)(nil),               // 21: kindred.v1.ClusterChange
+	(*BucketCopies)(nil),                // 22: kindred.v1.BucketCopies
+	(*CreateBucketRequest)(nil),         // 23: kindred.v1.CreateBucketRequest
+	(*CreateBucketResponse)(nil),        // 24: kindred.v1.CreateBucketResponse
+	(*UpdateBucketRequest)(nil),         // 25: kindred.v1.UpdateBucketRequest
+	(*UpdateBucketResponse)(nil),        // 26: kindred.v1.UpdateBucketResponse
+	(*DeleteBucketRequest)(nil),         // 27: kindred.v1.DeleteBucketRequest
+	(*DeleteBucketResponse)(nil),        // 28: kindred.v1.DeleteBucketResponse
+	(*ExportConfigurationRequest)(nil),  // 29: kindred.v1.ExportConfigurationRequest
+	(*ExportConfigurationResponse)(nil), // 30: kindred.v1.ExportConfigurationResponse
+	(*AdvanceRevisionsRequest)(nil),     // 31: kindred.v1.AdvanceRevisionsRequest
+	(*AdvanceRevisionsResponse)(nil),    // 32: kindred.v1.AdvanceRevisionsResponse
+	nil,                                 // 33: kindred.v1.PlanChangeRequest.WeightsEntry
+	nil,                                 // 34: kindred.v1.PlanChangeRequest.ZonesEntry
+	nil,                                 // 35: kindred.v1.PlanChangeRequest.CopiesEntry
+	nil,                                 // 36: kindred.v1.RegionCopies.RegionsEntry
+	nil,                                 // 37: kindred.v1.CreateBucketRequest.SettingsEntry
+	nil,                                 // 38: kindred.v1.UpdateBucketRequest.SettingsEntry
+	(ConsistencyLevel)(0),               // 39: kindred.v1.ConsistencyLevel
+	(*durationpb.Duration)(nil),         // 40: google.protobuf.Duration
 }
 var file_kindred_v1_cluster_proto_depIdxs = []int32{
-	4,  // 0: kindred.v1.PlanChangeRequest.replace:type_name -> kindred.v1.Replacement
-	31, // 1: kindred.v1.PlanChangeRequest.weights:type_name -> kindred.v1.PlanChangeRequest.WeightsEntry
-	32, // 2: kindred.v1.PlanChangeRequest.zones:type_name -> kindred.v1.PlanChangeRequest.ZonesEntry
-	6,  // 3: kindred.v1.PlanChangeResponse.plan:type_name -> kindred.v1.ChangePlan
-	7,  // 4: kindred.v1.ChangePlan.members:type_name -> kindred.v1.PlannedMember
-	16, // 5: kindred.v1.GetClusterStatusResponse.status:type_name -> kindred.v1.ClusterStatus
-	17, // 6: kindred.v1.ClusterStatus.members:type_name -> kindred.v1.ClusterMember
-	19, // 7: kindred.v1.ClusterStatus.change:type_name -> kindred.v1.ClusterChange
-	1,  // 8: kindred.v1.ClusterMember.state:type_name -> kindred.v1.MemberState
-	18, // 9: kindred.v1.ClusterMember.progress:type_name -> kindred.v1.MemberProgress
-	2,  // 10: kindred.v1.ClusterChange.state:type_name -> kindred.v1.ClusterChange.State
-	0,  // 11: kindred.v1.ClusterChange.step:type_name -> kindred.v1.ChangeStep
-	35, // 12: kindred.v1.ClusterChange.duration:type_name -> google.protobuf.Duration
-	20, // 13: kindred.v1.ClusterChange.buckets:type_name -> kindred.v1.BucketCopies
-	33, // 14: kindred.v1.CreateBucketRequest.settings:type_name -> kindred.v1.CreateBucketRequest.SettingsEntry
-	34, // 15: kindred.v1.UpdateBucketRequest.settings:type_name -> kindred.v1.UpdateBucketRequest.SettingsEntry
-	3,  // 16: kindred.v1.ClusterService.PlanChange:input_type -> kindred.v1.PlanChangeRequest
-	8,  // 17: kindred.v1.ClusterService.ApplyChange:input_type -> kindred.v1.ApplyChangeRequest
-	10, // 18: kindred.v1.ClusterService.AbortChange:input_type -> kindred.v1.AbortChangeRequest
-	12, // 19: kindred.v1.ClusterService.RecoverCluster:input_type -> kindred.v1.RecoverClusterRequest
-	14, // 20: kindred.v1.ClusterService.GetClusterStatus:input_type -> kindred.v1.GetClusterStatusRequest
-	21, // 21: kindred.v1.ClusterService.CreateBucket:input_type -> kindred.v1.CreateBucketRequest
-	23, // 22: kindred.v1.ClusterService.UpdateBucket:input_type -> kindred.v1.UpdateBucketRequest
-	25, // 23: kindred.v1.ClusterService.DeleteBucket:input_type -> kindred.v1.DeleteBucketRequest
-	27, // 24: kindred.v1.ClusterService.ExportConfiguration:input_type -> kindred.v1.ExportConfigurationRequest
-	29, // 25: kindred.v1.ClusterService.AdvanceRevisions:input_type -> kindred.v1.AdvanceRevisionsRequest
-	5,  // 26: kindred.v1.ClusterService.PlanChange:output_type -> kindred.v1.PlanChangeResponse
-	9,  // 27: kindred.v1.ClusterService.ApplyChange:output_type -> kindred.v1.ApplyChangeResponse
-	11, // 28: kindred.v1.ClusterService.AbortChange:output_type -> kindred.v1.AbortChangeResponse
-	13, // 29: kindred.v1.ClusterService.RecoverCluster:output_type -> kindred.v1.RecoverClusterResponse
-	15, // 30: kindred.v1.ClusterService.GetClusterStatus:output_type -> kindred.v1.GetClusterStatusResponse
-	22, // 31: kindred.v1.ClusterService.CreateBucket:output_type -> kindred.v1.CreateBucketResponse
-	24, // 32: kindred.v1.ClusterService.UpdateBucket:output_type -> kindred.v1.UpdateBucketResponse
-	26, // 33: kindred.v1.ClusterService.DeleteBucket:output_type -> kindred.v1.DeleteBucketResponse
-	28, // 34: kindred.v1.ClusterService.ExportConfiguration:output_type -> kindred.v1.ExportConfigurationResponse
-	30, // 35: kindred.v1.ClusterService.AdvanceRevisions:output_type -> kindred.v1.AdvanceRevisionsResponse
-	26, // [26:36] is the sub-list for method output_type
-	16, // [16:26] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	6,  // 0: kindred.v1.PlanChangeRequest.replace:type_name -> kindred.v1.Replacement
+	33, // 1: kindred.v1.PlanChangeRequest.weights:type_name -> kindred.v1.PlanChangeRequest.WeightsEntry
+	34, // 2: kindred.v1.PlanChangeRequest.zones:type_name -> kindred.v1.PlanChangeRequest.ZonesEntry
+	35, // 3: kindred.v1.PlanChangeRequest.copies:type_name -> kindred.v1.PlanChangeRequest.CopiesEntry
+	39, // 4: kindred.v1.PlanChangeRequest.level:type_name -> kindred.v1.ConsistencyLevel
+	36, // 5: kindred.v1.RegionCopies.regions:type_name -> kindred.v1.RegionCopies.RegionsEntry
+	8,  // 6: kindred.v1.PlanChangeResponse.plan:type_name -> kindred.v1.ChangePlan
+	9,  // 7: kindred.v1.ChangePlan.members:type_name -> kindred.v1.PlannedMember
+	5,  // 8: kindred.v1.ChangePlan.region_losses:type_name -> kindred.v1.RegionLoss
+	22, // 9: kindred.v1.ChangePlan.buckets:type_name -> kindred.v1.BucketCopies
+	18, // 10: kindred.v1.GetClusterStatusResponse.status:type_name -> kindred.v1.ClusterStatus
+	19, // 11: kindred.v1.ClusterStatus.members:type_name -> kindred.v1.ClusterMember
+	21, // 12: kindred.v1.ClusterStatus.change:type_name -> kindred.v1.ClusterChange
+	5,  // 13: kindred.v1.ClusterStatus.region_losses:type_name -> kindred.v1.RegionLoss
+	1,  // 14: kindred.v1.ClusterMember.state:type_name -> kindred.v1.MemberState
+	20, // 15: kindred.v1.ClusterMember.progress:type_name -> kindred.v1.MemberProgress
+	2,  // 16: kindred.v1.ClusterChange.state:type_name -> kindred.v1.ClusterChange.State
+	0,  // 17: kindred.v1.ClusterChange.step:type_name -> kindred.v1.ChangeStep
+	40, // 18: kindred.v1.ClusterChange.duration:type_name -> google.protobuf.Duration
+	22, // 19: kindred.v1.ClusterChange.buckets:type_name -> kindred.v1.BucketCopies
+	4,  // 20: kindred.v1.BucketCopies.regions_before:type_name -> kindred.v1.RegionCopies
+	4,  // 21: kindred.v1.BucketCopies.regions_after:type_name -> kindred.v1.RegionCopies
+	37, // 22: kindred.v1.CreateBucketRequest.settings:type_name -> kindred.v1.CreateBucketRequest.SettingsEntry
+	38, // 23: kindred.v1.UpdateBucketRequest.settings:type_name -> kindred.v1.UpdateBucketRequest.SettingsEntry
+	4,  // 24: kindred.v1.PlanChangeRequest.CopiesEntry.value:type_name -> kindred.v1.RegionCopies
+	3,  // 25: kindred.v1.ClusterService.PlanChange:input_type -> kindred.v1.PlanChangeRequest
+	10, // 26: kindred.v1.ClusterService.ApplyChange:input_type -> kindred.v1.ApplyChangeRequest
+	12, // 27: kindred.v1.ClusterService.AbortChange:input_type -> kindred.v1.AbortChangeRequest
+	14, // 28: kindred.v1.ClusterService.RecoverCluster:input_type -> kindred.v1.RecoverClusterRequest
+	16, // 29: kindred.v1.ClusterService.GetClusterStatus:input_type -> kindred.v1.GetClusterStatusRequest
+	23, // 30: kindred.v1.ClusterService.CreateBucket:input_type -> kindred.v1.CreateBucketRequest
+	25, // 31: kindred.v1.ClusterService.UpdateBucket:input_type -> kindred.v1.UpdateBucketRequest
+	27, // 32: kindred.v1.ClusterService.DeleteBucket:input_type -> kindred.v1.DeleteBucketRequest
+	29, // 33: kindred.v1.ClusterService.ExportConfiguration:input_type -> kindred.v1.ExportConfigurationRequest
+	31, // 34: kindred.v1.ClusterService.AdvanceRevisions:input_type -> kindred.v1.AdvanceRevisionsRequest
+	7,  // 35: kindred.v1.ClusterService.PlanChange:output_type -> kindred.v1.PlanChangeResponse
+	11, // 36: kindred.v1.ClusterService.ApplyChange:output_type -> kindred.v1.ApplyChangeResponse
+	13, // 37: kindred.v1.ClusterService.AbortChange:output_type -> kindred.v1.AbortChangeResponse
+	15, // 38: kindred.v1.ClusterService.RecoverCluster:output_type -> kindred.v1.RecoverClusterResponse
+	17, // 39: kindred.v1.ClusterService.GetClusterStatus:output_type -> kindred.v1.GetClusterStatusResponse
+	24, // 40: kindred.v1.ClusterService.CreateBucket:output_type -> kindred.v1.CreateBucketResponse
+	26, // 41: kindred.v1.ClusterService.UpdateBucket:output_type -> kindred.v1.UpdateBucketResponse
+	28, // 42: kindred.v1.ClusterService.DeleteBucket:output_type -> kindred.v1.DeleteBucketResponse
+	30, // 43: kindred.v1.ClusterService.ExportConfiguration:output_type -> kindred.v1.ExportConfigurationResponse
+	32, // 44: kindred.v1.ClusterService.AdvanceRevisions:output_type -> kindred.v1.AdvanceRevisionsResponse
+	35, // [35:45] is the sub-list for method output_type
+	25, // [25:35] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_cluster_proto_init() }
@@ -2192,14 +2527,17 @@ func file_kindred_v1_cluster_proto_init() {
 	if File_kindred_v1_cluster_proto != nil {
 		return
 	}
-	file_kindred_v1_cluster_proto_msgTypes[25].OneofWrappers = []any{}
+	file_kindred_v1_types_proto_init()
+	file_kindred_v1_cluster_proto_msgTypes[8].OneofWrappers = []any{}
+	file_kindred_v1_cluster_proto_msgTypes[16].OneofWrappers = []any{}
+	file_kindred_v1_cluster_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_cluster_proto_rawDesc), len(file_kindred_v1_cluster_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

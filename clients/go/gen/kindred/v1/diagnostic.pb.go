@@ -322,7 +322,9 @@ type GetNodeStatusResponse struct {
 	Gauges map[string]uint64 `protobuf:"bytes,2,rep,name=gauges,proto3" json:"gauges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// The problems that need an operator's attention, each described in one sentence. The list is empty if there are no
 	// problems.
-	Alarms        []string `protobuf:"bytes,3,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	Alarms []string `protobuf:"bytes,3,rep,name=alarms,proto3" json:"alarms,omitempty"`
+	// The node's region and replication lag. It is unset if the cluster has no regions.
+	RegionStatus  *RegionStatus `protobuf:"bytes,4,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,6 +376,13 @@ func (x *GetNodeStatusResponse) GetGauges() map[string]uint64 {
 func (x *GetNodeStatusResponse) GetAlarms() []string {
 	if x != nil {
 		return x.Alarms
+	}
+	return nil
+}
+
+func (x *GetNodeStatusResponse) GetRegionStatus() *RegionStatus {
+	if x != nil {
+		return x.RegionStatus
 	}
 	return nil
 }
@@ -510,7 +519,9 @@ type MemberHealth struct {
 	// The free space on that disk.
 	DiskFreeBytes uint64 `protobuf:"varint,12,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	// The approximate size of the stored data. The member measures it at most every ten seconds.
-	DataBytes     uint64 `protobuf:"varint,13,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	DataBytes uint64 `protobuf:"varint,13,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	// The member's region and replication lag. It is unset if the cluster has no regions.
+	RegionStatus  *RegionStatus `protobuf:"bytes,14,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -634,6 +645,13 @@ func (x *MemberHealth) GetDataBytes() uint64 {
 		return x.DataBytes
 	}
 	return 0
+}
+
+func (x *MemberHealth) GetRegionStatus() *RegionStatus {
+	if x != nil {
+		return x.RegionStatus
+	}
+	return nil
 }
 
 // A problem that needs an operator's attention.
@@ -1372,19 +1390,21 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\x05clock\x18\v \x01(\v2\x17.kindred.v1.VectorClockH\x01R\x05clock\x88\x01\x01B\r\n" +
 	"\v_replica_idB\b\n" +
 	"\x06_clockJ\x04\b\a\x10\bR\rpending_hints\"%\n" +
-	"\x14GetNodeStatusRequestJ\x04\b\x01\x10\x02R\anode_id\"\xd7\x01\n" +
+	"\x14GetNodeStatusRequestJ\x04\b\x01\x10\x02R\anode_id\"\xad\x02\n" +
 	"\x15GetNodeStatusResponse\x12$\n" +
 	"\x04node\x18\x01 \x01(\v2\x10.kindred.v1.NodeR\x04node\x12E\n" +
 	"\x06gauges\x18\x02 \x03(\v2-.kindred.v1.GetNodeStatusResponse.GaugesEntryR\x06gauges\x12\x16\n" +
-	"\x06alarms\x18\x03 \x03(\tR\x06alarms\x1a9\n" +
+	"\x06alarms\x18\x03 \x03(\tR\x06alarms\x12B\n" +
+	"\rregion_status\x18\x04 \x01(\v2\x18.kindred.v1.RegionStatusH\x00R\fregionStatus\x88\x01\x01\x1a9\n" +
 	"\vGaugesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"4\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x10\n" +
+	"\x0e_region_status\"4\n" +
 	"\x17GetClusterHealthRequest\x12\x19\n" +
 	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"g\n" +
 	"\x18GetClusterHealthResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x122\n" +
-	"\amembers\x18\x02 \x03(\v2\x18.kindred.v1.MemberHealthR\amembers\"\xaf\x05\n" +
+	"\amembers\x18\x02 \x03(\v2\x18.kindred.v1.MemberHealthR\amembers\"\x85\x06\n" +
 	"\fMemberHealth\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12,\n" +
 	"\x05error\x18\x02 \x01(\v2\x16.kindred.v1.ItemStatusR\x05error\x129\n" +
@@ -1401,10 +1421,12 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\x10disk_total_bytes\x18\v \x01(\x04R\x0ediskTotalBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\f \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
 	"\n" +
-	"data_bytes\x18\r \x01(\x04R\tdataBytes\x1a9\n" +
+	"data_bytes\x18\r \x01(\x04R\tdataBytes\x12B\n" +
+	"\rregion_status\x18\x0e \x01(\v2\x18.kindred.v1.RegionStatusH\x00R\fregionStatus\x88\x01\x01\x1a9\n" +
 	"\vGaugesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"R\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x10\n" +
+	"\x0e_region_status\"R\n" +
 	"\x05Alarm\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06remedy\x18\x02 \x01(\tR\x06remedy\x12\x17\n" +
@@ -1505,8 +1527,9 @@ var file_kindred_v1_diagnostic_proto_goTypes = []any{
 	(*ItemStatus)(nil),                // 23: kindred.v1.ItemStatus
 	(*VectorClock)(nil),               // 24: kindred.v1.VectorClock
 	(*Node)(nil),                      // 25: kindred.v1.Node
-	(*timestamppb.Timestamp)(nil),     // 26: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 27: google.protobuf.Duration
+	(*RegionStatus)(nil),              // 26: kindred.v1.RegionStatus
+	(*timestamppb.Timestamp)(nil),     // 27: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 28: google.protobuf.Duration
 }
 var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
 	20, // 0: kindred.v1.InspectKeyRequest.key:type_name -> kindred.v1.Key
@@ -1518,40 +1541,42 @@ var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
 	24, // 6: kindred.v1.ReplicaView.clock:type_name -> kindred.v1.VectorClock
 	25, // 7: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
 	18, // 8: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
-	7,  // 9: kindred.v1.GetClusterHealthResponse.members:type_name -> kindred.v1.MemberHealth
-	23, // 10: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
-	26, // 11: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
-	27, // 12: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
-	19, // 13: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
-	8,  // 14: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
-	9,  // 15: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
-	10, // 16: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
-	11, // 17: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
-	13, // 18: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
-	22, // 19: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
-	27, // 20: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
-	27, // 21: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
-	27, // 22: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
-	14, // 23: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
-	14, // 24: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
-	15, // 25: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
-	20, // 26: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
-	27, // 27: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
-	0,  // 28: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
-	3,  // 29: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
-	5,  // 30: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
-	12, // 31: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
-	16, // 32: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
-	1,  // 33: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
-	4,  // 34: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
-	6,  // 35: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
-	13, // 36: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
-	17, // 37: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
-	33, // [33:38] is the sub-list for method output_type
-	28, // [28:33] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	26, // 9: kindred.v1.GetNodeStatusResponse.region_status:type_name -> kindred.v1.RegionStatus
+	7,  // 10: kindred.v1.GetClusterHealthResponse.members:type_name -> kindred.v1.MemberHealth
+	23, // 11: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
+	27, // 12: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
+	28, // 13: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
+	19, // 14: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
+	8,  // 15: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
+	9,  // 16: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
+	10, // 17: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
+	11, // 18: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
+	13, // 19: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
+	26, // 20: kindred.v1.MemberHealth.region_status:type_name -> kindred.v1.RegionStatus
+	22, // 21: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
+	28, // 22: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
+	28, // 23: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
+	28, // 24: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
+	14, // 25: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
+	14, // 26: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
+	15, // 27: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
+	20, // 28: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
+	28, // 29: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
+	0,  // 30: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
+	3,  // 31: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
+	5,  // 32: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
+	12, // 33: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
+	16, // 34: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
+	1,  // 35: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
+	4,  // 36: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
+	6,  // 37: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
+	13, // 38: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
+	17, // 39: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
+	35, // [35:40] is the sub-list for method output_type
+	30, // [30:35] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_diagnostic_proto_init() }
@@ -1562,6 +1587,8 @@ func file_kindred_v1_diagnostic_proto_init() {
 	file_kindred_v1_topology_proto_init()
 	file_kindred_v1_types_proto_init()
 	file_kindred_v1_diagnostic_proto_msgTypes[2].OneofWrappers = []any{}
+	file_kindred_v1_diagnostic_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kindred_v1_diagnostic_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -2606,8 +2606,9 @@ type GetWriteOutcomeRequest struct {
 	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// The request ID of the write, exactly 16 bytes. Required.
 	RequestId []byte `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-	// settings.
+	// How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+	// queries only the local replicas, so use another level to find a write that went through another region. Default:
+	// the bucket's settings.
 	Options       *ReadOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -11,6 +11,7 @@ package kindredv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -82,7 +83,7 @@ func (x LongRunning_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LongRunning_State.Descriptor instead.
 func (LongRunning_State) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{4, 0}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{6, 0}
 }
 
 // A request to start a repair.
@@ -211,6 +212,10 @@ type StartDeleteRequest struct {
 	// `LongRunning.started_at` of the first attempt, so that keys written since then survive. Default: unset, which
 	// deletes keys regardless of when they were written.
 	WrittenBefore *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=written_before,json=writtenBefore,proto3" json:"written_before,omitempty"`
+	// Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+	// regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+	// linearizable bucket or in a cluster without regions. Default: false.
+	Local         *bool `protobuf:"varint,6,opt,name=local,proto3,oneof" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -280,6 +285,13 @@ func (x *StartDeleteRequest) GetWrittenBefore() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *StartDeleteRequest) GetLocal() bool {
+	if x != nil && x.Local != nil {
+		return *x.Local
+	}
+	return false
+}
+
 // The result of starting a range deletion.
 type StartDeleteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -326,12 +338,124 @@ func (x *StartDeleteResponse) GetOperation() *LongRunning {
 	return nil
 }
 
+// A request to start a barrier.
+type StartBarrierRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The region that must catch up. Required.
+	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
+	// The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
+	// each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
+	// and promises nothing about the skipped members' own data. Default: none.
+	WithoutNodeIds []string `protobuf:"bytes,2,rep,name=without_node_ids,json=withoutNodeIds,proto3" json:"without_node_ids,omitempty"`
+	// How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes.
+	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartBarrierRequest) Reset() {
+	*x = StartBarrierRequest{}
+	mi := &file_kindred_v1_operation_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartBarrierRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartBarrierRequest) ProtoMessage() {}
+
+func (x *StartBarrierRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_operation_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartBarrierRequest.ProtoReflect.Descriptor instead.
+func (*StartBarrierRequest) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *StartBarrierRequest) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *StartBarrierRequest) GetWithoutNodeIds() []string {
+	if x != nil {
+		return x.WithoutNodeIds
+	}
+	return nil
+}
+
+func (x *StartBarrierRequest) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
+// The result of starting a barrier.
+type StartBarrierResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The new operation.
+	Operation     *LongRunning `protobuf:"bytes,1,opt,name=operation,proto3" json:"operation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartBarrierResponse) Reset() {
+	*x = StartBarrierResponse{}
+	mi := &file_kindred_v1_operation_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartBarrierResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartBarrierResponse) ProtoMessage() {}
+
+func (x *StartBarrierResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_operation_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartBarrierResponse.ProtoReflect.Descriptor instead.
+func (*StartBarrierResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StartBarrierResponse) GetOperation() *LongRunning {
+	if x != nil {
+		return x.Operation
+	}
+	return nil
+}
+
 // An operation that runs in the background.
 type LongRunning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the operation, which is unique on its node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The kind of operation: `repair` or `delete`.
+	// The kind of operation: `repair`, `delete` or `barrier`.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The state of the operation.
 	State LongRunning_State `protobuf:"varint,3,opt,name=state,proto3,enum=kindred.v1.LongRunning_State" json:"state,omitempty"`
@@ -349,6 +473,10 @@ type LongRunning struct {
 	//
 	// A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
 	// changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+	//
+	// A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+	// A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+	// counts how often the barrier started over because the cluster map changed or a member restarted.
 	Counters map[string]uint64 `protobuf:"bytes,7,rep,name=counters,proto3" json:"counters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	// Why the operation failed. It is unset unless the operation failed.
 	Error *ItemStatus `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`
@@ -366,7 +494,7 @@ type LongRunning struct {
 
 func (x *LongRunning) Reset() {
 	*x = LongRunning{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[4]
+	mi := &file_kindred_v1_operation_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +506,7 @@ func (x *LongRunning) String() string {
 func (*LongRunning) ProtoMessage() {}
 
 func (x *LongRunning) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[4]
+	mi := &file_kindred_v1_operation_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +519,7 @@ func (x *LongRunning) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LongRunning.ProtoReflect.Descriptor instead.
 func (*LongRunning) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{4}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LongRunning) GetId() string {
@@ -489,7 +617,7 @@ type GetOperationRequest struct {
 
 func (x *GetOperationRequest) Reset() {
 	*x = GetOperationRequest{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[5]
+	mi := &file_kindred_v1_operation_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -501,7 +629,7 @@ func (x *GetOperationRequest) String() string {
 func (*GetOperationRequest) ProtoMessage() {}
 
 func (x *GetOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[5]
+	mi := &file_kindred_v1_operation_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -514,7 +642,7 @@ func (x *GetOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOperationRequest.ProtoReflect.Descriptor instead.
 func (*GetOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetOperationRequest) GetId() string {
@@ -535,7 +663,7 @@ type GetOperationResponse struct {
 
 func (x *GetOperationResponse) Reset() {
 	*x = GetOperationResponse{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[6]
+	mi := &file_kindred_v1_operation_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +675,7 @@ func (x *GetOperationResponse) String() string {
 func (*GetOperationResponse) ProtoMessage() {}
 
 func (x *GetOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[6]
+	mi := &file_kindred_v1_operation_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +688,7 @@ func (x *GetOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOperationResponse.ProtoReflect.Descriptor instead.
 func (*GetOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetOperationResponse) GetOperation() *LongRunning {
@@ -581,7 +709,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[7]
+	mi := &file_kindred_v1_operation_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +721,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[7]
+	mi := &file_kindred_v1_operation_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +734,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListOperationsRequest) GetRunningOnly() bool {
@@ -627,7 +755,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[8]
+	mi := &file_kindred_v1_operation_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +767,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[8]
+	mi := &file_kindred_v1_operation_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +780,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*LongRunning {
@@ -674,7 +802,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[9]
+	mi := &file_kindred_v1_operation_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +814,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[9]
+	mi := &file_kindred_v1_operation_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +827,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelOperationRequest) GetId() string {
@@ -720,7 +848,7 @@ type CancelOperationResponse struct {
 
 func (x *CancelOperationResponse) Reset() {
 	*x = CancelOperationResponse{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[10]
+	mi := &file_kindred_v1_operation_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +860,7 @@ func (x *CancelOperationResponse) String() string {
 func (*CancelOperationResponse) ProtoMessage() {}
 
 func (x *CancelOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[10]
+	mi := &file_kindred_v1_operation_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +873,7 @@ func (x *CancelOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationResponse.ProtoReflect.Descriptor instead.
 func (*CancelOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelOperationResponse) GetOperation() *LongRunning {
@@ -766,7 +894,7 @@ type WatchOperationRequest struct {
 
 func (x *WatchOperationRequest) Reset() {
 	*x = WatchOperationRequest{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[11]
+	mi := &file_kindred_v1_operation_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -778,7 +906,7 @@ func (x *WatchOperationRequest) String() string {
 func (*WatchOperationRequest) ProtoMessage() {}
 
 func (x *WatchOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[11]
+	mi := &file_kindred_v1_operation_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -791,7 +919,7 @@ func (x *WatchOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchOperationRequest.ProtoReflect.Descriptor instead.
 func (*WatchOperationRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchOperationRequest) GetId() string {
@@ -812,7 +940,7 @@ type WatchOperationResponse struct {
 
 func (x *WatchOperationResponse) Reset() {
 	*x = WatchOperationResponse{}
-	mi := &file_kindred_v1_operation_proto_msgTypes[12]
+	mi := &file_kindred_v1_operation_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -824,7 +952,7 @@ func (x *WatchOperationResponse) String() string {
 func (*WatchOperationResponse) ProtoMessage() {}
 
 func (x *WatchOperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_operation_proto_msgTypes[12]
+	mi := &file_kindred_v1_operation_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -837,7 +965,7 @@ func (x *WatchOperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchOperationResponse.ProtoReflect.Descriptor instead.
 func (*WatchOperationResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{12}
+	return file_kindred_v1_operation_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchOperationResponse) GetOperation() *LongRunning {
@@ -852,20 +980,28 @@ var File_kindred_v1_operation_proto protoreflect.FileDescriptor
 const file_kindred_v1_operation_proto_rawDesc = "" +
 	"\n" +
 	"\x1akindred/v1/operation.proto\x12\n" +
-	"kindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"v\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"v\n" +
 	"\x12StartRepairRequest\x12\x16\n" +
 	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12/\n" +
 	"\x14bytes_per_second_max\x18\x03 \x01(\x04R\x11bytesPerSecondMax\"L\n" +
 	"\x13StartRepairResponse\x125\n" +
-	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation\"\xee\x01\n" +
+	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation\"\x93\x02\n" +
 	"\x12StartDeleteRequest\x12*\n" +
 	"\x05range\x18\x01 \x01(\v2\x14.kindred.v1.KeyRangeR\x05range\x12!\n" +
 	"\fwhole_bucket\x18\x02 \x01(\bR\vwholeBucket\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12-\n" +
 	"\x13keys_per_second_max\x18\x04 \x01(\rR\x10keysPerSecondMax\x12A\n" +
-	"\x0ewritten_before\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\rwrittenBefore\"L\n" +
+	"\x0ewritten_before\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\rwrittenBefore\x12\x19\n" +
+	"\x05local\x18\x06 \x01(\bH\x00R\x05local\x88\x01\x01B\b\n" +
+	"\x06_local\"L\n" +
 	"\x13StartDeleteResponse\x125\n" +
+	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation\"\x8c\x01\n" +
+	"\x13StartBarrierRequest\x12\x16\n" +
+	"\x06region\x18\x01 \x01(\tR\x06region\x12(\n" +
+	"\x10without_node_ids\x18\x02 \x03(\tR\x0ewithoutNodeIds\x123\n" +
+	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"M\n" +
+	"\x14StartBarrierResponse\x125\n" +
 	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation\"\xf4\x04\n" +
 	"\vLongRunning\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -910,10 +1046,11 @@ const file_kindred_v1_operation_proto_rawDesc = "" +
 	"\x15WatchOperationRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x16WatchOperationResponse\x125\n" +
-	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation2\x95\x04\n" +
+	"\toperation\x18\x01 \x01(\v2\x17.kindred.v1.LongRunningR\toperation2\xe8\x04\n" +
 	"\x10OperationService\x12N\n" +
 	"\vStartRepair\x12\x1e.kindred.v1.StartRepairRequest\x1a\x1f.kindred.v1.StartRepairResponse\x12N\n" +
 	"\vStartDelete\x12\x1e.kindred.v1.StartDeleteRequest\x1a\x1f.kindred.v1.StartDeleteResponse\x12Q\n" +
+	"\fStartBarrier\x12\x1f.kindred.v1.StartBarrierRequest\x1a .kindred.v1.StartBarrierResponse\x12Q\n" +
 	"\fGetOperation\x12\x1f.kindred.v1.GetOperationRequest\x1a .kindred.v1.GetOperationResponse\x12W\n" +
 	"\x0eListOperations\x12!.kindred.v1.ListOperationsRequest\x1a\".kindred.v1.ListOperationsResponse\x12Z\n" +
 	"\x0fCancelOperation\x12\".kindred.v1.CancelOperationRequest\x1a#.kindred.v1.CancelOperationResponse\x12Y\n" +
@@ -935,58 +1072,65 @@ func file_kindred_v1_operation_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_operation_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kindred_v1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_kindred_v1_operation_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_kindred_v1_operation_proto_goTypes = []any{
 	(LongRunning_State)(0),          // 0: kindred.v1.LongRunning.State
 	(*StartRepairRequest)(nil),      // 1: kindred.v1.StartRepairRequest
 	(*StartRepairResponse)(nil),     // 2: kindred.v1.StartRepairResponse
 	(*StartDeleteRequest)(nil),      // 3: kindred.v1.StartDeleteRequest
 	(*StartDeleteResponse)(nil),     // 4: kindred.v1.StartDeleteResponse
-	(*LongRunning)(nil),             // 5: kindred.v1.LongRunning
-	(*GetOperationRequest)(nil),     // 6: kindred.v1.GetOperationRequest
-	(*GetOperationResponse)(nil),    // 7: kindred.v1.GetOperationResponse
-	(*ListOperationsRequest)(nil),   // 8: kindred.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),  // 9: kindred.v1.ListOperationsResponse
-	(*CancelOperationRequest)(nil),  // 10: kindred.v1.CancelOperationRequest
-	(*CancelOperationResponse)(nil), // 11: kindred.v1.CancelOperationResponse
-	(*WatchOperationRequest)(nil),   // 12: kindred.v1.WatchOperationRequest
-	(*WatchOperationResponse)(nil),  // 13: kindred.v1.WatchOperationResponse
-	nil,                             // 14: kindred.v1.LongRunning.CountersEntry
-	(*KeyRange)(nil),                // 15: kindred.v1.KeyRange
-	(*timestamppb.Timestamp)(nil),   // 16: google.protobuf.Timestamp
-	(*ItemStatus)(nil),              // 17: kindred.v1.ItemStatus
+	(*StartBarrierRequest)(nil),     // 5: kindred.v1.StartBarrierRequest
+	(*StartBarrierResponse)(nil),    // 6: kindred.v1.StartBarrierResponse
+	(*LongRunning)(nil),             // 7: kindred.v1.LongRunning
+	(*GetOperationRequest)(nil),     // 8: kindred.v1.GetOperationRequest
+	(*GetOperationResponse)(nil),    // 9: kindred.v1.GetOperationResponse
+	(*ListOperationsRequest)(nil),   // 10: kindred.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),  // 11: kindred.v1.ListOperationsResponse
+	(*CancelOperationRequest)(nil),  // 12: kindred.v1.CancelOperationRequest
+	(*CancelOperationResponse)(nil), // 13: kindred.v1.CancelOperationResponse
+	(*WatchOperationRequest)(nil),   // 14: kindred.v1.WatchOperationRequest
+	(*WatchOperationResponse)(nil),  // 15: kindred.v1.WatchOperationResponse
+	nil,                             // 16: kindred.v1.LongRunning.CountersEntry
+	(*KeyRange)(nil),                // 17: kindred.v1.KeyRange
+	(*timestamppb.Timestamp)(nil),   // 18: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 19: google.protobuf.Duration
+	(*ItemStatus)(nil),              // 20: kindred.v1.ItemStatus
 }
 var file_kindred_v1_operation_proto_depIdxs = []int32{
-	5,  // 0: kindred.v1.StartRepairResponse.operation:type_name -> kindred.v1.LongRunning
-	15, // 1: kindred.v1.StartDeleteRequest.range:type_name -> kindred.v1.KeyRange
-	16, // 2: kindred.v1.StartDeleteRequest.written_before:type_name -> google.protobuf.Timestamp
-	5,  // 3: kindred.v1.StartDeleteResponse.operation:type_name -> kindred.v1.LongRunning
-	0,  // 4: kindred.v1.LongRunning.state:type_name -> kindred.v1.LongRunning.State
-	16, // 5: kindred.v1.LongRunning.started_at:type_name -> google.protobuf.Timestamp
-	16, // 6: kindred.v1.LongRunning.finished_at:type_name -> google.protobuf.Timestamp
-	14, // 7: kindred.v1.LongRunning.counters:type_name -> kindred.v1.LongRunning.CountersEntry
-	17, // 8: kindred.v1.LongRunning.error:type_name -> kindred.v1.ItemStatus
-	5,  // 9: kindred.v1.GetOperationResponse.operation:type_name -> kindred.v1.LongRunning
-	5,  // 10: kindred.v1.ListOperationsResponse.operations:type_name -> kindred.v1.LongRunning
-	5,  // 11: kindred.v1.CancelOperationResponse.operation:type_name -> kindred.v1.LongRunning
-	5,  // 12: kindred.v1.WatchOperationResponse.operation:type_name -> kindred.v1.LongRunning
-	1,  // 13: kindred.v1.OperationService.StartRepair:input_type -> kindred.v1.StartRepairRequest
-	3,  // 14: kindred.v1.OperationService.StartDelete:input_type -> kindred.v1.StartDeleteRequest
-	6,  // 15: kindred.v1.OperationService.GetOperation:input_type -> kindred.v1.GetOperationRequest
-	8,  // 16: kindred.v1.OperationService.ListOperations:input_type -> kindred.v1.ListOperationsRequest
-	10, // 17: kindred.v1.OperationService.CancelOperation:input_type -> kindred.v1.CancelOperationRequest
-	12, // 18: kindred.v1.OperationService.WatchOperation:input_type -> kindred.v1.WatchOperationRequest
-	2,  // 19: kindred.v1.OperationService.StartRepair:output_type -> kindred.v1.StartRepairResponse
-	4,  // 20: kindred.v1.OperationService.StartDelete:output_type -> kindred.v1.StartDeleteResponse
-	7,  // 21: kindred.v1.OperationService.GetOperation:output_type -> kindred.v1.GetOperationResponse
-	9,  // 22: kindred.v1.OperationService.ListOperations:output_type -> kindred.v1.ListOperationsResponse
-	11, // 23: kindred.v1.OperationService.CancelOperation:output_type -> kindred.v1.CancelOperationResponse
-	13, // 24: kindred.v1.OperationService.WatchOperation:output_type -> kindred.v1.WatchOperationResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	7,  // 0: kindred.v1.StartRepairResponse.operation:type_name -> kindred.v1.LongRunning
+	17, // 1: kindred.v1.StartDeleteRequest.range:type_name -> kindred.v1.KeyRange
+	18, // 2: kindred.v1.StartDeleteRequest.written_before:type_name -> google.protobuf.Timestamp
+	7,  // 3: kindred.v1.StartDeleteResponse.operation:type_name -> kindred.v1.LongRunning
+	19, // 4: kindred.v1.StartBarrierRequest.timeout:type_name -> google.protobuf.Duration
+	7,  // 5: kindred.v1.StartBarrierResponse.operation:type_name -> kindred.v1.LongRunning
+	0,  // 6: kindred.v1.LongRunning.state:type_name -> kindred.v1.LongRunning.State
+	18, // 7: kindred.v1.LongRunning.started_at:type_name -> google.protobuf.Timestamp
+	18, // 8: kindred.v1.LongRunning.finished_at:type_name -> google.protobuf.Timestamp
+	16, // 9: kindred.v1.LongRunning.counters:type_name -> kindred.v1.LongRunning.CountersEntry
+	20, // 10: kindred.v1.LongRunning.error:type_name -> kindred.v1.ItemStatus
+	7,  // 11: kindred.v1.GetOperationResponse.operation:type_name -> kindred.v1.LongRunning
+	7,  // 12: kindred.v1.ListOperationsResponse.operations:type_name -> kindred.v1.LongRunning
+	7,  // 13: kindred.v1.CancelOperationResponse.operation:type_name -> kindred.v1.LongRunning
+	7,  // 14: kindred.v1.WatchOperationResponse.operation:type_name -> kindred.v1.LongRunning
+	1,  // 15: kindred.v1.OperationService.StartRepair:input_type -> kindred.v1.StartRepairRequest
+	3,  // 16: kindred.v1.OperationService.StartDelete:input_type -> kindred.v1.StartDeleteRequest
+	5,  // 17: kindred.v1.OperationService.StartBarrier:input_type -> kindred.v1.StartBarrierRequest
+	8,  // 18: kindred.v1.OperationService.GetOperation:input_type -> kindred.v1.GetOperationRequest
+	10, // 19: kindred.v1.OperationService.ListOperations:input_type -> kindred.v1.ListOperationsRequest
+	12, // 20: kindred.v1.OperationService.CancelOperation:input_type -> kindred.v1.CancelOperationRequest
+	14, // 21: kindred.v1.OperationService.WatchOperation:input_type -> kindred.v1.WatchOperationRequest
+	2,  // 22: kindred.v1.OperationService.StartRepair:output_type -> kindred.v1.StartRepairResponse
+	4,  // 23: kindred.v1.OperationService.StartDelete:output_type -> kindred.v1.StartDeleteResponse
+	6,  // 24: kindred.v1.OperationService.StartBarrier:output_type -> kindred.v1.StartBarrierResponse
+	9,  // 25: kindred.v1.OperationService.GetOperation:output_type -> kindred.v1.GetOperationResponse
+	11, // 26: kindred.v1.OperationService.ListOperations:output_type -> kindred.v1.ListOperationsResponse
+	13, // 27: kindred.v1.OperationService.CancelOperation:output_type -> kindred.v1.CancelOperationResponse
+	15, // 28: kindred.v1.OperationService.WatchOperation:output_type -> kindred.v1.WatchOperationResponse
+	22, // [22:29] is the sub-list for method output_type
+	15, // [15:22] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_operation_proto_init() }
@@ -995,13 +1139,14 @@ func file_kindred_v1_operation_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
+	file_kindred_v1_operation_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_operation_proto_rawDesc), len(file_kindred_v1_operation_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	OperationService_StartRepair_FullMethodName     = "/kindred.v1.OperationService/StartRepair"
 	OperationService_StartDelete_FullMethodName     = "/kindred.v1.OperationService/StartDelete"
+	OperationService_StartBarrier_FullMethodName    = "/kindred.v1.OperationService/StartBarrier"
 	OperationService_GetOperation_FullMethodName    = "/kindred.v1.OperationService/GetOperation"
 	OperationService_ListOperations_FullMethodName  = "/kindred.v1.OperationService/ListOperations"
 	OperationService_CancelOperation_FullMethodName = "/kindred.v1.OperationService/CancelOperation"
@@ -45,6 +46,11 @@ type OperationServiceClient interface {
 	// survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
 	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(ctx context.Context, in *StartDeleteRequest, opts ...grpc.CallOption) (*StartDeleteResponse, error)
+	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+	// every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+	// run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+	// is unreachable, the operation fails, and its error names the member.
+	StartBarrier(ctx context.Context, in *StartBarrierRequest, opts ...grpc.CallOption) (*StartBarrierResponse, error)
 	// Returns one operation.
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
 	// Returns the operations in the node's history, newest first.
@@ -79,6 +85,16 @@ func (c *operationServiceClient) StartDelete(ctx context.Context, in *StartDelet
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StartDeleteResponse)
 	err := c.cc.Invoke(ctx, OperationService_StartDelete_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *operationServiceClient) StartBarrier(ctx context.Context, in *StartBarrierRequest, opts ...grpc.CallOption) (*StartBarrierResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StartBarrierResponse)
+	err := c.cc.Invoke(ctx, OperationService_StartBarrier_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -150,6 +166,11 @@ type OperationServiceServer interface {
 	// survive. A node runs only one range deletion at a time, and a dry run counts as a deletion. If a range deletion is
 	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error)
+	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
+	// every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
+	// run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
+	// is unreachable, the operation fails, and its error names the member.
+	StartBarrier(context.Context, *StartBarrierRequest) (*StartBarrierResponse, error)
 	// Returns one operation.
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)
 	// Returns the operations in the node's history, newest first.
@@ -175,6 +196,9 @@ func (UnimplementedOperationServiceServer) StartRepair(context.Context, *StartRe
 }
 func (UnimplementedOperationServiceServer) StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StartDelete not implemented")
+}
+func (UnimplementedOperationServiceServer) StartBarrier(context.Context, *StartBarrierRequest) (*StartBarrierResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StartBarrier not implemented")
 }
 func (UnimplementedOperationServiceServer) GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetOperation not implemented")
@@ -241,6 +265,24 @@ func _OperationService_StartDelete_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(OperationServiceServer).StartDelete(ctx, req.(*StartDeleteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _OperationService_StartBarrier_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StartBarrierRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(OperationServiceServer).StartBarrier(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: OperationService_StartBarrier_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(OperationServiceServer).StartBarrier(ctx, req.(*StartBarrierRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -324,6 +366,10 @@ var OperationService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StartDelete",
 			Handler:    _OperationService_StartDelete_Handler,
+		},
+		{
+			MethodName: "StartBarrier",
+			Handler:    _OperationService_StartBarrier_Handler,
 		},
 		{
 			MethodName: "GetOperation",

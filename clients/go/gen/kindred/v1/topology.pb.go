@@ -90,7 +90,7 @@ type Node struct {
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The gRPC address for clients, as `host:port`.
 	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
-	// The data center of the node. It is empty if none is configured.
+	// The region of the node. It is empty if the cluster has no regions.
 	Datacenter string `protobuf:"bytes,3,opt,name=datacenter,proto3" json:"datacenter,omitempty"`
 	// The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
 	// different zones if there are enough zones.
@@ -398,7 +398,10 @@ func (x *GetTopologyRequest) GetIncludeTokens() bool {
 type GetTopologyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The current topology.
-	Topology      *Topology `protobuf:"bytes,1,opt,name=topology,proto3" json:"topology,omitempty"`
+	Topology *Topology `protobuf:"bytes,1,opt,name=topology,proto3" json:"topology,omitempty"`
+	// The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+	// constantly, so `WatchTopology` doesn't report it.
+	RegionStatus  *RegionStatus `protobuf:"bytes,2,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -440,6 +443,135 @@ func (x *GetTopologyResponse) GetTopology() *Topology {
 	return nil
 }
 
+func (x *GetTopologyResponse) GetRegionStatus() *RegionStatus {
+	if x != nil {
+		return x.RegionStatus
+	}
+	return nil
+}
+
+// A node's region, and how far the node may be behind the other regions.
+type RegionStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The region of the node.
+	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
+	// One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
+	// covers all writes at quorum levels. The list is empty if the node stores no keys.
+	Lags []*RegionLag `protobuf:"bytes,2,rep,name=lags,proto3" json:"lags,omitempty"`
+	// Whether the node is ready for requests, as its readiness check reports.
+	Ready         bool `protobuf:"varint,3,opt,name=ready,proto3" json:"ready,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionStatus) Reset() {
+	*x = RegionStatus{}
+	mi := &file_kindred_v1_topology_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionStatus) ProtoMessage() {}
+
+func (x *RegionStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_topology_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionStatus.ProtoReflect.Descriptor instead.
+func (*RegionStatus) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *RegionStatus) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *RegionStatus) GetLags() []*RegionLag {
+	if x != nil {
+		return x.Lags
+	}
+	return nil
+}
+
+func (x *RegionStatus) GetReady() bool {
+	if x != nil {
+		return x.Ready
+	}
+	return false
+}
+
+// An upper bound on how far a node is behind a region.
+type RegionLag struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The source region.
+	FromRegion string `protobuf:"bytes,1,opt,name=from_region,json=fromRegion,proto3" json:"from_region,omitempty"`
+	// For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
+	// this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
+	// yet, for example after a restart. Treat an unset value as infinite.
+	Lag           *durationpb.Duration `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegionLag) Reset() {
+	*x = RegionLag{}
+	mi := &file_kindred_v1_topology_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegionLag) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegionLag) ProtoMessage() {}
+
+func (x *RegionLag) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_topology_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegionLag.ProtoReflect.Descriptor instead.
+func (*RegionLag) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RegionLag) GetFromRegion() string {
+	if x != nil {
+		return x.FromRegion
+	}
+	return ""
+}
+
+func (x *RegionLag) GetLag() *durationpb.Duration {
+	if x != nil {
+		return x.Lag
+	}
+	return nil
+}
+
 // A request to watch the topology.
 type WatchTopologyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -451,7 +583,7 @@ type WatchTopologyRequest struct {
 
 func (x *WatchTopologyRequest) Reset() {
 	*x = WatchTopologyRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[4]
+	mi := &file_kindred_v1_topology_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +595,7 @@ func (x *WatchTopologyRequest) String() string {
 func (*WatchTopologyRequest) ProtoMessage() {}
 
 func (x *WatchTopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[4]
+	mi := &file_kindred_v1_topology_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +608,7 @@ func (x *WatchTopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTopologyRequest.ProtoReflect.Descriptor instead.
 func (*WatchTopologyRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{4}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WatchTopologyRequest) GetIncludeTokens() bool {
@@ -497,7 +629,7 @@ type WatchTopologyResponse struct {
 
 func (x *WatchTopologyResponse) Reset() {
 	*x = WatchTopologyResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[5]
+	mi := &file_kindred_v1_topology_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +641,7 @@ func (x *WatchTopologyResponse) String() string {
 func (*WatchTopologyResponse) ProtoMessage() {}
 
 func (x *WatchTopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[5]
+	mi := &file_kindred_v1_topology_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +654,7 @@ func (x *WatchTopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTopologyResponse.ProtoReflect.Descriptor instead.
 func (*WatchTopologyResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *WatchTopologyResponse) GetTopology() *Topology {
@@ -543,7 +675,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[6]
+	mi := &file_kindred_v1_topology_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +687,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[6]
+	mi := &file_kindred_v1_topology_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +700,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LocateRequest) GetKey() *Key {
@@ -594,7 +726,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[7]
+	mi := &file_kindred_v1_topology_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +738,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[7]
+	mi := &file_kindred_v1_topology_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +751,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LocateResponse) GetToken() string {
@@ -651,14 +783,16 @@ type ReplicaPlace struct {
 	// Whether the node is one of the key's N replicas. It is false for a fallback node.
 	Home bool `protobuf:"varint,2,opt,name=home,proto3" json:"home,omitempty"`
 	// The state of the node as the responding node sees it.
-	State         NodeState `protobuf:"varint,3,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
+	State NodeState `protobuf:"varint,3,opt,name=state,proto3,enum=kindred.v1.NodeState" json:"state,omitempty"`
+	// The node's region. It is unset if the cluster has no regions.
+	Region        *string `protobuf:"bytes,4,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[8]
+	mi := &file_kindred_v1_topology_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +804,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[8]
+	mi := &file_kindred_v1_topology_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +817,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaPlace) GetNodeId() string {
@@ -707,19 +841,30 @@ func (x *ReplicaPlace) GetState() NodeState {
 	return NodeState_NODE_STATE_UNSPECIFIED
 }
 
+func (x *ReplicaPlace) GetRegion() string {
+	if x != nil && x.Region != nil {
+		return *x.Region
+	}
+	return ""
+}
+
 // A request for the placement table of one bucket.
 type GetPlacementRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
 	// bucket.
-	Bucket        string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+	// region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+	// bucket always covers all regions. Default: false.
+	AllRegions    *bool `protobuf:"varint,2,opt,name=all_regions,json=allRegions,proto3,oneof" json:"all_regions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[9]
+	mi := &file_kindred_v1_topology_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -731,7 +876,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[9]
+	mi := &file_kindred_v1_topology_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -744,7 +889,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetPlacementRequest) GetBucket() string {
@@ -754,20 +899,27 @@ func (x *GetPlacementRequest) GetBucket() string {
 	return ""
 }
 
+func (x *GetPlacementRequest) GetAllRegions() bool {
+	if x != nil && x.AllRegions != nil {
+		return *x.AllRegions
+	}
+	return false
+}
+
 // The placement table of one bucket.
 type GetPlacementResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The map version that this table is based on.
 	TopologyEpoch uint64 `protobuf:"varint,1,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
 	// The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-	// node.
+	// node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
 	Hash string `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
 	// The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
 	// 2^`partition_bits` partitions.
 	PartitionBits uint32 `protobuf:"varint,3,opt,name=partition_bits,json=partitionBits,proto3" json:"partition_bits,omitempty"`
-	// The replication factor (N), at least 1.
+	// The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
 	Replication uint32 `protobuf:"varint,4,opt,name=replication,proto3" json:"replication,omitempty"`
-	// All nodes, sorted by ID.
+	// All nodes in the regions that the table covers, sorted by ID.
 	Nodes []*PlacementNode `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	// The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
 	// order, are `homes[p * N]` through `homes[p * N + N - 1]`.
@@ -778,7 +930,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[10]
+	mi := &file_kindred_v1_topology_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -790,7 +942,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[10]
+	mi := &file_kindred_v1_topology_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -803,7 +955,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetPlacementResponse) GetTopologyEpoch() uint64 {
@@ -854,14 +1006,16 @@ type PlacementNode struct {
 	// The node's configured ID.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The gRPC address for clients, as `host:port`.
-	Address       string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Address string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	// The node's region. It is unset if the cluster has no regions.
+	Region        *string `protobuf:"bytes,3,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[11]
+	mi := &file_kindred_v1_topology_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +1027,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[11]
+	mi := &file_kindred_v1_topology_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +1040,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PlacementNode) GetId() string {
@@ -899,6 +1053,13 @@ func (x *PlacementNode) GetId() string {
 func (x *PlacementNode) GetAddress() string {
 	if x != nil {
 		return x.Address
+	}
+	return ""
+}
+
+func (x *PlacementNode) GetRegion() string {
+	if x != nil && x.Region != nil {
+		return *x.Region
 	}
 	return ""
 }
@@ -937,9 +1098,19 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\x04hash\x18\x03 \x01(\tR\x04hash\x12&\n" +
 	"\x05nodes\x18\x04 \x03(\v2\x10.kindred.v1.NodeR\x05nodesJ\x04\b\x05\x10\x06R\bchanging\";\n" +
 	"\x12GetTopologyRequest\x12%\n" +
-	"\x0einclude_tokens\x18\x01 \x01(\bR\rincludeTokens\"G\n" +
+	"\x0einclude_tokens\x18\x01 \x01(\bR\rincludeTokens\"\x9d\x01\n" +
 	"\x13GetTopologyResponse\x120\n" +
-	"\btopology\x18\x01 \x01(\v2\x14.kindred.v1.TopologyR\btopology\"=\n" +
+	"\btopology\x18\x01 \x01(\v2\x14.kindred.v1.TopologyR\btopology\x12B\n" +
+	"\rregion_status\x18\x02 \x01(\v2\x18.kindred.v1.RegionStatusH\x00R\fregionStatus\x88\x01\x01B\x10\n" +
+	"\x0e_region_status\"g\n" +
+	"\fRegionStatus\x12\x16\n" +
+	"\x06region\x18\x01 \x01(\tR\x06region\x12)\n" +
+	"\x04lags\x18\x02 \x03(\v2\x15.kindred.v1.RegionLagR\x04lags\x12\x14\n" +
+	"\x05ready\x18\x03 \x01(\bR\x05ready\"Y\n" +
+	"\tRegionLag\x12\x1f\n" +
+	"\vfrom_region\x18\x01 \x01(\tR\n" +
+	"fromRegion\x12+\n" +
+	"\x03lag\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03lag\"=\n" +
 	"\x14WatchTopologyRequest\x12%\n" +
 	"\x0einclude_tokens\x18\x01 \x01(\bR\rincludeTokens\"I\n" +
 	"\x15WatchTopologyResponse\x120\n" +
@@ -949,23 +1120,30 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\x0eLocateResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x124\n" +
 	"\breplicas\x18\x02 \x03(\v2\x18.kindred.v1.ReplicaPlaceR\breplicas\x12%\n" +
-	"\x0etopology_epoch\x18\x03 \x01(\x04R\rtopologyEpoch\"h\n" +
+	"\x0etopology_epoch\x18\x03 \x01(\x04R\rtopologyEpoch\"\x90\x01\n" +
 	"\fReplicaPlace\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
 	"\x04home\x18\x02 \x01(\bR\x04home\x12+\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x15.kindred.v1.NodeStateR\x05state\"-\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x15.kindred.v1.NodeStateR\x05state\x12\x1b\n" +
+	"\x06region\x18\x04 \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
+	"\a_region\"c\n" +
 	"\x13GetPlacementRequest\x12\x16\n" +
-	"\x06bucket\x18\x01 \x01(\tR\x06bucket\"\xe1\x01\n" +
+	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12$\n" +
+	"\vall_regions\x18\x02 \x01(\bH\x00R\n" +
+	"allRegions\x88\x01\x01B\x0e\n" +
+	"\f_all_regions\"\xe1\x01\n" +
 	"\x14GetPlacementResponse\x12%\n" +
 	"\x0etopology_epoch\x18\x01 \x01(\x04R\rtopologyEpoch\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\tR\x04hash\x12%\n" +
 	"\x0epartition_bits\x18\x03 \x01(\rR\rpartitionBits\x12 \n" +
 	"\vreplication\x18\x04 \x01(\rR\vreplication\x12/\n" +
 	"\x05nodes\x18\x05 \x03(\v2\x19.kindred.v1.PlacementNodeR\x05nodes\x12\x14\n" +
-	"\x05homes\x18\x06 \x03(\rR\x05homes\"9\n" +
+	"\x05homes\x18\x06 \x03(\rR\x05homes\"a\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
-	"\aaddress\x18\x02 \x01(\tR\aaddress*\xb4\x01\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1b\n" +
+	"\x06region\x18\x03 \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
+	"\a_region*\xb4\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rNODE_STATE_UP\x10\x02\x12\x16\n" +
@@ -993,50 +1171,55 @@ func file_kindred_v1_topology_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_topology_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kindred_v1_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kindred_v1_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_kindred_v1_topology_proto_goTypes = []any{
 	(NodeState)(0),                // 0: kindred.v1.NodeState
 	(*Node)(nil),                  // 1: kindred.v1.Node
 	(*Topology)(nil),              // 2: kindred.v1.Topology
 	(*GetTopologyRequest)(nil),    // 3: kindred.v1.GetTopologyRequest
 	(*GetTopologyResponse)(nil),   // 4: kindred.v1.GetTopologyResponse
-	(*WatchTopologyRequest)(nil),  // 5: kindred.v1.WatchTopologyRequest
-	(*WatchTopologyResponse)(nil), // 6: kindred.v1.WatchTopologyResponse
-	(*LocateRequest)(nil),         // 7: kindred.v1.LocateRequest
-	(*LocateResponse)(nil),        // 8: kindred.v1.LocateResponse
-	(*ReplicaPlace)(nil),          // 9: kindred.v1.ReplicaPlace
-	(*GetPlacementRequest)(nil),   // 10: kindred.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),  // 11: kindred.v1.GetPlacementResponse
-	(*PlacementNode)(nil),         // 12: kindred.v1.PlacementNode
-	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
-	(*Key)(nil),                   // 15: kindred.v1.Key
+	(*RegionStatus)(nil),          // 5: kindred.v1.RegionStatus
+	(*RegionLag)(nil),             // 6: kindred.v1.RegionLag
+	(*WatchTopologyRequest)(nil),  // 7: kindred.v1.WatchTopologyRequest
+	(*WatchTopologyResponse)(nil), // 8: kindred.v1.WatchTopologyResponse
+	(*LocateRequest)(nil),         // 9: kindred.v1.LocateRequest
+	(*LocateResponse)(nil),        // 10: kindred.v1.LocateResponse
+	(*ReplicaPlace)(nil),          // 11: kindred.v1.ReplicaPlace
+	(*GetPlacementRequest)(nil),   // 12: kindred.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),  // 13: kindred.v1.GetPlacementResponse
+	(*PlacementNode)(nil),         // 14: kindred.v1.PlacementNode
+	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(*Key)(nil),                   // 17: kindred.v1.Key
 }
 var file_kindred_v1_topology_proto_depIdxs = []int32{
 	0,  // 0: kindred.v1.Node.state:type_name -> kindred.v1.NodeState
-	13, // 1: kindred.v1.Node.clock_skew:type_name -> google.protobuf.Duration
-	14, // 2: kindred.v1.Node.up_since:type_name -> google.protobuf.Timestamp
-	13, // 3: kindred.v1.Node.last_heartbeat_ago:type_name -> google.protobuf.Duration
+	15, // 1: kindred.v1.Node.clock_skew:type_name -> google.protobuf.Duration
+	16, // 2: kindred.v1.Node.up_since:type_name -> google.protobuf.Timestamp
+	15, // 3: kindred.v1.Node.last_heartbeat_ago:type_name -> google.protobuf.Duration
 	1,  // 4: kindred.v1.Topology.nodes:type_name -> kindred.v1.Node
 	2,  // 5: kindred.v1.GetTopologyResponse.topology:type_name -> kindred.v1.Topology
-	2,  // 6: kindred.v1.WatchTopologyResponse.topology:type_name -> kindred.v1.Topology
-	15, // 7: kindred.v1.LocateRequest.key:type_name -> kindred.v1.Key
-	9,  // 8: kindred.v1.LocateResponse.replicas:type_name -> kindred.v1.ReplicaPlace
-	0,  // 9: kindred.v1.ReplicaPlace.state:type_name -> kindred.v1.NodeState
-	12, // 10: kindred.v1.GetPlacementResponse.nodes:type_name -> kindred.v1.PlacementNode
-	3,  // 11: kindred.v1.TopologyService.GetTopology:input_type -> kindred.v1.GetTopologyRequest
-	5,  // 12: kindred.v1.TopologyService.WatchTopology:input_type -> kindred.v1.WatchTopologyRequest
-	7,  // 13: kindred.v1.TopologyService.Locate:input_type -> kindred.v1.LocateRequest
-	10, // 14: kindred.v1.TopologyService.GetPlacement:input_type -> kindred.v1.GetPlacementRequest
-	4,  // 15: kindred.v1.TopologyService.GetTopology:output_type -> kindred.v1.GetTopologyResponse
-	6,  // 16: kindred.v1.TopologyService.WatchTopology:output_type -> kindred.v1.WatchTopologyResponse
-	8,  // 17: kindred.v1.TopologyService.Locate:output_type -> kindred.v1.LocateResponse
-	11, // 18: kindred.v1.TopologyService.GetPlacement:output_type -> kindred.v1.GetPlacementResponse
-	15, // [15:19] is the sub-list for method output_type
-	11, // [11:15] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 6: kindred.v1.GetTopologyResponse.region_status:type_name -> kindred.v1.RegionStatus
+	6,  // 7: kindred.v1.RegionStatus.lags:type_name -> kindred.v1.RegionLag
+	15, // 8: kindred.v1.RegionLag.lag:type_name -> google.protobuf.Duration
+	2,  // 9: kindred.v1.WatchTopologyResponse.topology:type_name -> kindred.v1.Topology
+	17, // 10: kindred.v1.LocateRequest.key:type_name -> kindred.v1.Key
+	11, // 11: kindred.v1.LocateResponse.replicas:type_name -> kindred.v1.ReplicaPlace
+	0,  // 12: kindred.v1.ReplicaPlace.state:type_name -> kindred.v1.NodeState
+	14, // 13: kindred.v1.GetPlacementResponse.nodes:type_name -> kindred.v1.PlacementNode
+	3,  // 14: kindred.v1.TopologyService.GetTopology:input_type -> kindred.v1.GetTopologyRequest
+	7,  // 15: kindred.v1.TopologyService.WatchTopology:input_type -> kindred.v1.WatchTopologyRequest
+	9,  // 16: kindred.v1.TopologyService.Locate:input_type -> kindred.v1.LocateRequest
+	12, // 17: kindred.v1.TopologyService.GetPlacement:input_type -> kindred.v1.GetPlacementRequest
+	4,  // 18: kindred.v1.TopologyService.GetTopology:output_type -> kindred.v1.GetTopologyResponse
+	8,  // 19: kindred.v1.TopologyService.WatchTopology:output_type -> kindred.v1.WatchTopologyResponse
+	10, // 20: kindred.v1.TopologyService.Locate:output_type -> kindred.v1.LocateResponse
+	13, // 21: kindred.v1.TopologyService.GetPlacement:output_type -> kindred.v1.GetPlacementResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_topology_proto_init() }
@@ -1045,13 +1228,17 @@ func file_kindred_v1_topology_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
+	file_kindred_v1_topology_proto_msgTypes[3].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[10].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[11].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_topology_proto_rawDesc), len(file_kindred_v1_topology_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -32,8 +32,10 @@ const (
 // both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
 // (`INVALID_REQUEST`).
 //
-// Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
-// `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
+// In a cluster with regions, N is the total over all regions. The region of a request is that of the node that the
+// client called. The request's local replicas are the key's replicas in that region, or all of its replicas if the
+// region has none. In a cluster without regions, `LOCAL_ONE` is the same as `ONE`, and both `LOCAL_QUORUM` and
+// `EACH_QUORUM` are the same as `QUORUM`.
 type ConsistencyLevel int32
 
 const (
@@ -53,11 +55,14 @@ const (
 	ConsistencyLevel_CONSISTENCY_LEVEL_QUORUM ConsistencyLevel = 5
 	// All N replicas.
 	ConsistencyLevel_CONSISTENCY_LEVEL_ALL ConsistencyLevel = 6
-	// One replica in the coordinator's data center.
+	// One of the local replicas.
 	ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_ONE ConsistencyLevel = 7
-	// A majority of the replicas in the coordinator's data center.
+	// A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+	// don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+	// set `ReadOptions.min_context`.
 	ConsistencyLevel_CONSISTENCY_LEVEL_LOCAL_QUORUM ConsistencyLevel = 8
-	// A majority of the replicas in every data center.
+	// A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+	// with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
 	ConsistencyLevel_CONSISTENCY_LEVEL_EACH_QUORUM ConsistencyLevel = 9
 	// The operation takes effect at a single instant between its request and its response. Every operation in a
 	// linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
@@ -1288,9 +1293,9 @@ type ReadOptions struct {
 	Strength isReadOptions_Strength `protobuf_oneof:"strength"`
 	// A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
 	// covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
-	// The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
-	// `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
-	// requirement.
+	// The server queries additional replicas until it finds those writes, first in its own region and then in the others.
+	// If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
+	// state. Default: empty, which imposes no requirement.
 	MinContext []byte `protobuf:"bytes,3,opt,name=min_context,json=minContext,proto3" json:"min_context,omitempty"`
 	// What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
 	OnConflict ConflictMode `protobuf:"varint,4,opt,name=on_conflict,json=onConflict,proto3,enum=kindred.v1.ConflictMode" json:"on_conflict,omitempty"`
@@ -1556,6 +1561,9 @@ type ReadReport struct {
 	Coordinator string `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
 	// The map version that determined which replicas were queried.
 	TopologyEpoch uint64 `protobuf:"varint,7,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
+	// The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+	// cluster has no regions or the bucket is linearizable.
+	Region        *string `protobuf:"bytes,8,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1639,6 +1647,13 @@ func (x *ReadReport) GetTopologyEpoch() uint64 {
 	return 0
 }
 
+func (x *ReadReport) GetRegion() string {
+	if x != nil && x.Region != nil {
+		return *x.Region
+	}
+	return ""
+}
+
 // The replication status of a write at the time of the response. Replication to all N replicas continues afterward.
 type WriteReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1659,6 +1674,9 @@ type WriteReport struct {
 	Coordinator string `protobuf:"bytes,6,opt,name=coordinator,proto3" json:"coordinator,omitempty"`
 	// The map version that determined which replicas received the write.
 	TopologyEpoch uint64 `protobuf:"varint,7,opt,name=topology_epoch,json=topologyEpoch,proto3" json:"topology_epoch,omitempty"`
+	// The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+	// cluster has no regions or the bucket is linearizable.
+	Region        *string `protobuf:"bytes,8,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1742,6 +1760,13 @@ func (x *WriteReport) GetTopologyEpoch() uint64 {
 	return 0
 }
 
+func (x *WriteReport) GetRegion() string {
+	if x != nil && x.Region != nil {
+		return *x.Region
+	}
+	return ""
+}
+
 // Structured information about a failure. A failed call carries this message in `google.rpc.Status.details`, inside the
 // `grpc-status-details-bin` trailer. A failed item in a batch or a pipeline carries it in `ItemStatus.detail`.
 type ErrorDetail struct {
@@ -1773,7 +1798,10 @@ type ErrorDetail struct {
 	// `INVALID_ARGUMENT` errors, and for `RESOURCE_EXHAUSTED` errors that are caused by exceeding a limit. If the code is
 	// `PERMISSION_DENIED`, this field contains the missing permission instead, such as `write:carts`. Otherwise, it is
 	// empty.
-	Field         string `protobuf:"bytes,11,opt,name=field,proto3" json:"field,omitempty"`
+	Field string `protobuf:"bytes,11,opt,name=field,proto3" json:"field,omitempty"`
+	// The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+	// `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+	Region        *string `protobuf:"bytes,12,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1881,6 +1909,13 @@ func (x *ErrorDetail) GetContext() []byte {
 func (x *ErrorDetail) GetField() string {
 	if x != nil {
 		return x.Field
+	}
+	return ""
+}
+
+func (x *ErrorDetail) GetRegion() string {
+	if x != nil && x.Region != nil {
+		return *x.Region
 	}
 	return ""
 }
@@ -2097,7 +2132,7 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\x05retry\x18\a \x01(\bH\x01R\x05retry\x88\x01\x01B\n" +
 	"\n" +
 	"\bstrengthB\b\n" +
-	"\x06_retryJ\x04\b\x06\x10\aR\bpriority\"\xb3\x02\n" +
+	"\x06_retryJ\x04\b\x06\x10\aR\bpriority\"\xdb\x02\n" +
 	"\n" +
 	"ReadReport\x128\n" +
 	"\bachieved\x18\x01 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelR\bachieved\x12%\n" +
@@ -2106,7 +2141,9 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\x0freplicas_agreed\x18\x04 \x01(\rR\x0ereplicasAgreed\x12%\n" +
 	"\x0erepair_started\x18\x05 \x01(\bR\rrepairStarted\x12 \n" +
 	"\vcoordinator\x18\x06 \x01(\tR\vcoordinator\x12%\n" +
-	"\x0etopology_epoch\x18\a \x01(\x04R\rtopologyEpoch\"\xf2\x01\n" +
+	"\x0etopology_epoch\x18\a \x01(\x04R\rtopologyEpoch\x12\x1b\n" +
+	"\x06region\x18\b \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
+	"\a_region\"\x9a\x02\n" +
 	"\vWriteReport\x128\n" +
 	"\bachieved\x18\x01 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelR\bachieved\x12\x14\n" +
 	"\x05acked\x18\x02 \x01(\rR\x05acked\x12\x16\n" +
@@ -2114,7 +2151,9 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\x06synced\x18\x04 \x01(\rR\x06synced\x12\x1a\n" +
 	"\breplayed\x18\x05 \x01(\bR\breplayed\x12 \n" +
 	"\vcoordinator\x18\x06 \x01(\tR\vcoordinator\x12%\n" +
-	"\x0etopology_epoch\x18\a \x01(\x04R\rtopologyEpoch\"\xba\x03\n" +
+	"\x0etopology_epoch\x18\a \x01(\x04R\rtopologyEpoch\x12\x1b\n" +
+	"\x06region\x18\b \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
+	"\a_region\"\xe2\x03\n" +
 	"\vErrorDetail\x12/\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x17.kindred.v1.ErrorReasonR\x06reason\x12=\n" +
 	"\rwrite_outcome\x18\x02 \x01(\x0e2\x18.kindred.v1.WriteOutcomeR\fwriteOutcome\x12\"\n" +
@@ -2128,7 +2167,9 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\x0etopology_epoch\x18\t \x01(\x04R\rtopologyEpoch\x12\x18\n" +
 	"\acontext\x18\n" +
 	" \x01(\fR\acontext\x12\x14\n" +
-	"\x05field\x18\v \x01(\tR\x05field\"Z\n" +
+	"\x05field\x18\v \x01(\tR\x05field\x12\x1b\n" +
+	"\x06region\x18\f \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
+	"\a_region\"Z\n" +
 	"\x0eReplicaFailure\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12/\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x17.kindred.v1.ErrorReasonR\x06reason\"k\n" +
@@ -2308,6 +2349,9 @@ func file_kindred_v1_types_proto_init() {
 		(*WriteOptions_Consistency)(nil),
 		(*WriteOptions_Replicas)(nil),
 	}
+	file_kindred_v1_types_proto_msgTypes[11].OneofWrappers = []any{}
+	file_kindred_v1_types_proto_msgTypes[12].OneofWrappers = []any{}
+	file_kindred_v1_types_proto_msgTypes[13].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

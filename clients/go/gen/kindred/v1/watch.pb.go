@@ -42,7 +42,12 @@ type WatchRequest struct {
 	// the initial state is sent only if the watch can't resume from that token. Default: false.
 	IncludeCurrent bool `protobuf:"varint,4,opt,name=include_current,json=includeCurrent,proto3" json:"include_current,omitempty"`
 	// Whether to omit `Value.data`. Default: false.
-	OmitData      bool `protobuf:"varint,5,opt,name=omit_data,json=omitData,proto3" json:"omit_data,omitempty"`
+	OmitData bool `protobuf:"varint,5,opt,name=omit_data,json=omitData,proto3" json:"omit_data,omitempty"`
+	// The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+	// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+	// only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+	// Default: `Bucket.default_read`.
+	Consistency   *ConsistencyLevel `protobuf:"varint,6,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -123,6 +128,13 @@ func (x *WatchRequest) GetOmitData() bool {
 	return false
 }
 
+func (x *WatchRequest) GetConsistency() ConsistencyLevel {
+	if x != nil && x.Consistency != nil {
+		return *x.Consistency
+	}
+	return ConsistencyLevel_CONSISTENCY_LEVEL_UNSPECIFIED
+}
+
 type isWatchRequest_Target interface {
 	isWatchRequest_Target()
 }
@@ -154,8 +166,8 @@ type WatchResponse struct {
 	Gap bool `protobuf:"varint,2,opt,name=gap,proto3" json:"gap,omitempty"`
 	// Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
 	// you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-	// that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-	// reads or is delivered by the watch.
+	// that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+	// earlier write either appears in those reads or is delivered by the watch.
 	Synced bool `protobuf:"varint,3,opt,name=synced,proto3" json:"synced,omitempty"`
 	// The time up to which the watch is complete. The server has sent every write that any replica accepted between the
 	// start of the watch and this time. The timestamp is usually 10 to 20 seconds in the past, and falls further behind
@@ -306,14 +318,16 @@ var File_kindred_v1_watch_proto protoreflect.FileDescriptor
 const file_kindred_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"\x16kindred/v1/watch.proto\x12\n" +
-	"kindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13kindred/v1/kv.proto\x1a\x16kindred/v1/types.proto\"\xd4\x01\n" +
+	"kindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13kindred/v1/kv.proto\x1a\x16kindred/v1/types.proto\"\xa9\x02\n" +
 	"\fWatchRequest\x12#\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyH\x00R\x03key\x12,\n" +
 	"\x05range\x18\x02 \x01(\v2\x14.kindred.v1.KeyRangeH\x00R\x05range\x12!\n" +
 	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\x12'\n" +
 	"\x0finclude_current\x18\x04 \x01(\bR\x0eincludeCurrent\x12\x1b\n" +
-	"\tomit_data\x18\x05 \x01(\bR\bomitDataB\b\n" +
-	"\x06target\"\xd0\x01\n" +
+	"\tomit_data\x18\x05 \x01(\bR\bomitData\x12C\n" +
+	"\vconsistency\x18\x06 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelH\x01R\vconsistency\x88\x01\x01B\b\n" +
+	"\x06targetB\x0e\n" +
+	"\f_consistency\"\xd0\x01\n" +
 	"\rWatchResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.kindred.v1.KeyChangeR\achanges\x12\x10\n" +
 	"\x03gap\x18\x02 \x01(\bR\x03gap\x12\x16\n" +
@@ -350,23 +364,25 @@ var file_kindred_v1_watch_proto_goTypes = []any{
 	(*KeyChange)(nil),             // 2: kindred.v1.KeyChange
 	(*Key)(nil),                   // 3: kindred.v1.Key
 	(*KeyRange)(nil),              // 4: kindred.v1.KeyRange
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
-	(*GetResponse)(nil),           // 6: kindred.v1.GetResponse
+	(ConsistencyLevel)(0),         // 5: kindred.v1.ConsistencyLevel
+	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*GetResponse)(nil),           // 7: kindred.v1.GetResponse
 }
 var file_kindred_v1_watch_proto_depIdxs = []int32{
 	3, // 0: kindred.v1.WatchRequest.key:type_name -> kindred.v1.Key
 	4, // 1: kindred.v1.WatchRequest.range:type_name -> kindred.v1.KeyRange
-	2, // 2: kindred.v1.WatchResponse.changes:type_name -> kindred.v1.KeyChange
-	5, // 3: kindred.v1.WatchResponse.complete_until:type_name -> google.protobuf.Timestamp
-	3, // 4: kindred.v1.KeyChange.key:type_name -> kindred.v1.Key
-	6, // 5: kindred.v1.KeyChange.state:type_name -> kindred.v1.GetResponse
-	0, // 6: kindred.v1.WatchService.Watch:input_type -> kindred.v1.WatchRequest
-	1, // 7: kindred.v1.WatchService.Watch:output_type -> kindred.v1.WatchResponse
-	7, // [7:8] is the sub-list for method output_type
-	6, // [6:7] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	5, // 2: kindred.v1.WatchRequest.consistency:type_name -> kindred.v1.ConsistencyLevel
+	2, // 3: kindred.v1.WatchResponse.changes:type_name -> kindred.v1.KeyChange
+	6, // 4: kindred.v1.WatchResponse.complete_until:type_name -> google.protobuf.Timestamp
+	3, // 5: kindred.v1.KeyChange.key:type_name -> kindred.v1.Key
+	7, // 6: kindred.v1.KeyChange.state:type_name -> kindred.v1.GetResponse
+	0, // 7: kindred.v1.WatchService.Watch:input_type -> kindred.v1.WatchRequest
+	1, // 8: kindred.v1.WatchService.Watch:output_type -> kindred.v1.WatchResponse
+	8, // [8:9] is the sub-list for method output_type
+	7, // [7:8] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_watch_proto_init() }
