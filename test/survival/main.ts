@@ -21,6 +21,8 @@ import { linearizable } from './linearizable.ts';
 import { lock } from './lock.ts';
 import { oneKey } from './one-key.ts';
 import { partition } from './partition.ts';
+import { regionCut } from './regions/region-cut.ts';
+import { regionLoss } from './regions/region-loss.ts';
 import { scan } from './scan.ts';
 import { stopped } from './stopped.ts';
 import { underLoad } from './under-load.ts';
@@ -49,6 +51,8 @@ const campaigns: readonly Campaign[] = [
   exportAndImport,
   scan,
   watch,
+  regionCut,
+  regionLoss,
 ];
 
 const usualNodes = 5;
@@ -63,7 +67,7 @@ ${campaigns.map(({ name, describes }) => `  ${name.padEnd(15)} ${describes}`).jo
   --increments N number of increments (count)
   --clients N    number of clients (count, exact, linearizable, lock)
   --from VERSION the release to upgrade from: ${releases.join(' or ')} (default: all for upgrade, the newest for grow --upgrade)
-  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow)
+  --nodes N      cluster size, from 3 to 9 (default: 5, or 3 for grow); nodes per region in region-* (default: 3)
   --engine KIND  lsm or btree (default: lsm)
   --seed N       random seed (default: 1)
 `;

@@ -18,17 +18,18 @@ export async function differingKeys(nodes: readonly RealNode[], keys: readonly B
 
 /**
  * Waits until every key is in sync, and returns how long that took. Keys that were in sync once are not checked again, so there
- * must be no concurrent writes. Throws after `withinMs`.
+ * must be no concurrent writes. Throws after `withinMs`. With `mayBeAbsent`, a key that no replica stores is also in sync.
  */
 export async function untilInSync(
   nodes: readonly RealNode[],
   keys: readonly Buffer[],
   withinMs: number,
+  { mayBeAbsent = false }: { readonly mayBeAbsent?: boolean } = {},
 ): Promise<number> {
   const fromMs = performance.now();
   let left = 0;
   await each(keys, async (key, index) => {
-    while (!(await isInSync(nodes, key, index))) {
+    while (!(await isInSync(nodes, key, index, mayBeAbsent))) {
       if (performance.now() - fromMs > withinMs) {
         left++;
         return;
@@ -40,26 +41,33 @@ export async function untilInSync(
   return performance.now() - fromMs;
 }
 
-async function isInSync(nodes: readonly RealNode[], key: Buffer, index: number): Promise<boolean> {
+async function isInSync(
+  nodes: readonly RealNode[],
+  key: Buffer,
+  index: number,
+  mayBeAbsent = false,
+): Promise<boolean> {
   const through = nodes[index % nodes.length] as RealNode;
   try {
     const replicas = await storedReplicas(through, { bucket: '', key: key.toString('utf8') });
     const first = replicas[0]?.record;
-    return first !== undefined && first !== 'damaged' && replicas.every(({ record }) => record === first);
+    if (first === 'damaged' || (first === undefined && !mayBeAbsent)) return false;
+    return replicas.length > 0 && replicas.every(({ record }) => record === first);
   } catch {
     return false;
   }
 }
 
-async function each(
-  keys: readonly Buffer[],
-  poll: (key: Buffer, index: number) => Promise<void>,
+/** Visits several keys at a time. */
+export async function each<Key>(
+  keys: readonly Key[],
+  poll: (key: Key, index: number) => Promise<void>,
 ): Promise<void> {
   let next = 0;
   const work = async (): Promise<void> => {
     while (next < keys.length) {
       const index = next++;
-      await poll(keys[index] as Buffer, index);
+      await poll(keys[index] as Key, index);
     }
   };
   await Promise.all(Array.from({ length: atOnce }, work));
