@@ -19,7 +19,6 @@ export interface Phase {
   /** Equally weighted latency samples of each operation, in ascending order. */
   readonly latenciesMs: Readonly<Record<Operation, readonly number[]>>;
   readonly failures: number;
-  readonly firstError: string;
   /** The number of puts that were sent. */
   readonly puts: number;
 }
@@ -50,7 +49,6 @@ export function pooled(phases: readonly Phase[]): Phase {
   return {
     latenciesMs: { get: all('get'), put: all('put') },
     failures: phases.reduce((sum, { failures }) => sum + failures, 0),
-    firstError: phases.find(({ failures }) => failures > 0)?.firstError ?? '',
     puts: phases.reduce((sum, { puts }) => sum + puts, 0),
   };
 }

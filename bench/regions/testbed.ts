@@ -107,7 +107,7 @@ export class Testbed {
     const firstError = get.firstError || put.firstError;
     if (failures > 0) notify(`  ${failures} calls failed; the first: ${firstError}`);
     const latenciesMs = { get: get.quantilesMs ?? [], put: put.quantilesMs ?? [] };
-    return { latenciesMs, failures, firstError, puts: Math.ceil(seconds * perSecond) };
+    return { latenciesMs, failures, puts: Math.ceil(seconds * perSecond) };
   }
 
   /** Sends the load until `work` ends, in short windows. */

@@ -67,8 +67,11 @@ export function violationFigures(where: string, found: Violations, say: (line: s
   return kinds.map(([what, examples]) => atMost(`${where}: ${what}`, examples.length, 0, '', 0));
 }
 
+/** Counts only the random load, and not the `gone-` keys that a campaign writes itself. */
 export function countApplied(writes: readonly Write[], region: string): number {
-  return writes.filter((write) => write.region === region && write.outcome === 'applied').length;
+  return writes.filter(
+    (write) => write.region === region && write.outcome === 'applied' && !write.key.startsWith('gone-'),
+  ).length;
 }
 
 function sumOf(writes: readonly Write[]): number {

@@ -70,12 +70,7 @@ async function cutAndHeal({ nodes, engine, seconds, keys, seed, say }: CampaignO
   await inSync(all);
   const figures = [
     ...regions.map((region) =>
-      atLeast(
-        `writes acknowledged in ${region} during the cut`,
-        countApplied(duringCut, region),
-        2 * keys,
-        '',
-      ),
+      atLeast(`writes acknowledged in ${region} during the cut`, countApplied(duringCut, region), 10, ''),
     ),
     shown(
       'writes that failed during the cut',

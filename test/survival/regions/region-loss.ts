@@ -73,7 +73,7 @@ async function failOver({ nodes, engine, seconds, keys, seed, say }: CampaignOpt
   const strangers = await removeLostRegion(cluster, say);
   const duringRemoval = await writers.send({ kind: 'stop' });
   return [
-    atLeast('writes acknowledged in eu before the barrier', countApplied(covered, 'eu'), 2 * keys, ''),
+    atLeast('writes acknowledged in eu before the barrier', countApplied(covered, 'eu'), 10, ''),
     shown('duration of "kindred region wait us"', barrierSeconds, 's', 1),
     ...afterLoss,
     atLeast('writes acknowledged in us during the removal', countApplied(duringRemoval, 'us'), 1, ''),
