@@ -151,16 +151,31 @@ impl<T: 'static> Bucket<T> {
     /// and you can call this method again. A node runs one deletion at a time, so this method waits for any earlier
     /// deletion to end. Dropping the future doesn't stop a deletion that has started.
     pub async fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
-        if prefix.as_ref().is_empty() {
+        self.delete_range(prefix.as_ref(), false).await
+    }
+
+    /// Works like [`delete_prefix`](Self::delete_prefix), but at `LOCAL_QUORUM` instead of `EACH_QUORUM`. Writes that
+    /// haven't arrived from other regions survive the deletion.
+    pub async fn delete_prefix_locally(&self, prefix: impl AsRef<[u8]>) -> Result<u64, Error> {
+        self.delete_range(prefix.as_ref(), true).await
+    }
+
+    async fn delete_range(&self, prefix: &[u8], local: bool) -> Result<u64, Error> {
+        if prefix.is_empty() {
             let message = "the prefix is empty: to delete every key, use delete_all";
             return Err(Error::local(Kind::Write, Code::InvalidArgument, message));
         }
-        delete_range::run(&self.client, &self.name, prefix.as_ref()).await
+        delete_range::run(&self.client, &self.name, prefix, local).await
     }
 
     /// Works like [`delete_prefix`](Self::delete_prefix), but deletes every key that [`list`](Self::list) can return.
     pub async fn delete_all(&self) -> Result<u64, Error> {
-        delete_range::run(&self.client, &self.name, b"").await
+        delete_range::run(&self.client, &self.name, b"", false).await
+    }
+
+    /// Deletes every key in the same way as [`delete_prefix_locally`](Self::delete_prefix_locally).
+    pub async fn delete_all_locally(&self) -> Result<u64, Error> {
+        delete_range::run(&self.client, &self.name, b"", true).await
     }
 
     pub(crate) fn value_of(&self, key: &[u8], found: GetResult) -> Result<Option<T>, Error> {

@@ -43,6 +43,19 @@ impl<T: 'static> Bucket<T> {
         }
     }
 
+    /// Works like [`watch`](Self::watch), with a [consistency level](crate::Watch::consistency).
+    pub fn watch_at(
+        &self,
+        prefix: impl AsRef<[u8]>,
+        level: crate::ConsistencyLevel,
+    ) -> BucketEvents<T> {
+        let watch = self.client.watch(&self.name).prefix(prefix);
+        BucketEvents {
+            bucket: self.clone(),
+            events: watch.consistency(level).events(),
+        }
+    }
+
     fn entry(&self, Entry { key, state, .. }: Entry) -> Result<(Bytes, Option<T>), Error> {
         match state {
             KeyState::Plain(found) => self.value_of(&key, found).map(|value| (key, value)),

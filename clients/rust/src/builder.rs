@@ -11,6 +11,7 @@ use crate::connection::{Authorization, STREAM_WINDOW_BYTES, TokenSource};
 use crate::endpoints::Endpoints;
 use crate::error::{Error, Kind};
 use crate::placement::Router;
+use crate::regions::RegionOptions;
 use crate::resolver::Resolver;
 use crate::trace::TraceSource;
 use crate::url::{self, Url};
@@ -47,6 +48,7 @@ pub struct ClientBuilder {
     direct_routing: Option<bool>,
     batching: Option<bool>,
     trace_source: Option<TraceSource>,
+    pub(crate) regions: RegionOptions,
     allow_plaintext_token: bool,
     /// True if a `kindreds://` URL asked for TLS.
     requires_tls: bool,
@@ -68,7 +70,7 @@ impl Client {
 
 impl ClientBuilder {
     /// Returns a builder for a URL such as `kindred://a:7400,b:7400`, or for a list such as `a:7400,b:7400`. In a URL,
-    /// the port defaults to 7400.
+    /// the port defaults to 7400, and a query such as `?region=eu&failover=us` sets those two options.
     ///
     /// A `kindreds://` URL requires the `tls` feature. It uses TLS with the system's CAs, unless you pass another
     /// configuration to `ClientBuilder::tls`.
@@ -84,16 +86,17 @@ impl ClientBuilder {
     /// | `KINDRED_CA` | The CA certificate file, or `system` for the system's CAs. It requires the `tls` feature. |
     /// | `KINDRED_CERT`, `KINDRED_KEY` | The client's certificate and key files. They require the `tls` feature. |
     /// | `KINDRED_TOKEN` | An access token, or `@FILE`. The client picks up changes to the file. |
+    /// | `KINDRED_REGION`, `KINDRED_FAILOVER` | The [region](Self::region), and a comma-separated [failover](Self::failover) list. |
     pub fn from_env() -> Result<Self, Error> {
         let lookup = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
         environment::builder(lookup).map_err(invalid)
     }
 
     pub(crate) fn at(url: Url) -> Self {
-        Self {
-            requires_tls: url.is_tls,
-            ..Self::new(url.endpoints)
-        }
+        let mut builder = Self::new(url.endpoints).failover(url.failover);
+        builder.requires_tls = url.is_tls;
+        builder.regions.region = url.region;
+        builder
     }
 
     pub(crate) fn new(endpoints: Vec<String>) -> Self {
@@ -109,6 +112,7 @@ impl ClientBuilder {
             direct_routing: None,
             batching: None,
             trace_source: None,
+            regions: RegionOptions::default(),
             allow_plaintext_token: false,
             requires_tls: false,
             #[cfg(feature = "tls")]
@@ -254,16 +258,23 @@ impl ClientBuilder {
     /// Panics if called outside a tokio runtime.
     pub fn connect_lazy(self) -> Result<Client, Error> {
         let mut addresses = Vec::new();
+        let mut regions = self.regions;
         let mut requires_tls = self.requires_tls;
         for entry in self.endpoints {
             if entry.contains("://") || entry.contains(',') {
                 let url = url::parse(&entry).map_err(invalid)?;
                 addresses.extend(url.endpoints);
                 requires_tls |= url.is_tls;
+                regions.region = regions.region.or(url.region);
+                if regions.failover.is_empty() {
+                    regions.failover = url.failover;
+                }
             } else {
                 addresses.push(entry);
             }
         }
+        regions.check().map_err(invalid)?;
+        let has_several = addresses.len() > 1;
         if addresses.is_empty() {
             return Err(invalid("a client needs at least one endpoint".to_owned()));
         }
@@ -293,8 +304,8 @@ impl ClientBuilder {
             }
             target("http", address)
         };
-        let endpoints =
-            Endpoints::new(addresses, Box::new(connector), authorization).map_err(|error| {
+        let endpoints = Endpoints::new(addresses, Box::new(connector), authorization, regions)
+            .map_err(|error| {
                 let cause = crate::connection::innermost(&error);
                 invalid(format!(
                     "invalid endpoint or TLS settings (an endpoint must be host:port): {cause}"
@@ -302,7 +313,7 @@ impl ClientBuilder {
             })?;
         let router = match self.direct_routing {
             Some(on) => on.then(Router::default),
-            None => (endpoints.listed().count() > 1).then(Router::among_listed),
+            None => has_several.then(Router::among_listed),
         };
         Ok(Client {
             inner: Arc::new(Inner {

@@ -386,13 +386,20 @@ impl Client {
         R: Request,
         F: Future<Output = Result<A, Status>> + Send,
     {
-        retry::on_key(self, R::KIND, request.key(), budget, |attempt, unknown| {
-            let mut request = request.clone();
-            if unknown {
-                request.mark_retry();
-            }
-            send(attempt, request, unknown)
-        })
+        retry::on_key(
+            self,
+            R::KIND,
+            request.key(),
+            budget,
+            false,
+            |attempt, unknown| {
+                let mut request = request.clone();
+                if unknown {
+                    request.mark_retry();
+                }
+                send(attempt, request, unknown)
+            },
+        )
         .await
     }
 

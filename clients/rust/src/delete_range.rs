@@ -18,13 +18,19 @@ const POLL_FIRST: Duration = Duration::from_millis(10);
 const POLL_MAX: Duration = Duration::from_millis(500);
 
 /// Deletes the keys with `prefix` in a bucket or group, and returns their number.
-pub(crate) async fn run(client: &Client, place: &str, prefix: &[u8]) -> Result<u64, Error> {
+pub(crate) async fn run(
+    client: &Client,
+    place: &str,
+    prefix: &[u8],
+    local: bool,
+) -> Result<u64, Error> {
     let request = StartDeleteRequest {
         range: Some(KeyRange {
             prefix: Bytes::copy_from_slice(prefix),
             ..request::key_range(place.to_owned())
         }),
         whole_bucket: prefix.is_empty(),
+        local: local.then_some(true),
         ..StartDeleteRequest::default()
     };
     let (connection, mut operation) = start(client, &request).await?;

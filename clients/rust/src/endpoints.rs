@@ -1,3 +1,4 @@
+use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -10,6 +11,7 @@ use tokio::time::timeout;
 use crate::batcher::{Batcher, CALLS_MIN};
 use crate::connection::{Authorization, Connection, Endpoint};
 use crate::no_connection::{self, NoConnection};
+use crate::regions::{RegionOptions, Regions};
 use crate::stream_pool::StreamPool;
 
 /// The number of consecutive calls that a busy client sends to one endpoint. Alternating on every call would split each
@@ -23,6 +25,7 @@ pub(crate) type Connector =
 /// A client's endpoints: the configured ones, used in round-robin order, and the ones that direct routing discovered.
 pub(crate) struct Endpoints {
     given: Vec<Arc<Endpoint>>,
+    pub(crate) regions: Arc<Regions>,
     learned: RwLock<HashMap<String, Maintained>>,
     next: AtomicUsize,
     /// Replaces `next` for first attempts while the client is busy. Each position lasts for `RUN_CALLS` calls.
@@ -45,14 +48,17 @@ impl Endpoints {
         addresses: Vec<String>,
         connector: Connector,
         authorization: Authorization,
+        options: RegionOptions,
     ) -> Result<Self, tonic::transport::Error> {
         let first = rand::random_range(0..addresses.len().max(1));
+        let changed = Arc::new(watch::Sender::new(()));
         let mut endpoints = Self {
             given: Vec::new(),
+            regions: Regions::new(Vec::new(), Arc::clone(&changed), &options),
             learned: RwLock::default(),
             next: AtomicUsize::new(first),
             next_in_runs: AtomicUsize::new(first * RUN_CALLS),
-            changed: Arc::new(watch::Sender::new(())),
+            changed: Arc::clone(&changed),
             connector,
             authorization,
             tasks: Mutex::default(),
@@ -61,7 +67,30 @@ impl Endpoints {
             .into_iter()
             .map(|address| Ok(endpoints.open(address)?.endpoint))
             .collect::<Result<_, _>>()?;
+        endpoints.regions = Regions::new(endpoints.given.clone(), changed, &options);
+        if endpoints.regions.is_restricted {
+            let tasks = endpoints
+                .tasks
+                .get_mut()
+                .unwrap_or_else(PoisonError::into_inner);
+            tasks.spawn(Arc::clone(&endpoints.regions).monitor(options));
+        }
         Ok(endpoints)
+    }
+
+    /// Returns the configured endpoints that calls may use, which are those in the current region if the client has one.
+    fn active(&self) -> Cow<'_, [Arc<Endpoint>]> {
+        if self.regions.is_restricted {
+            Cow::Owned(self.allowed().cloned().collect())
+        } else {
+            Cow::Borrowed(&self.given)
+        }
+    }
+
+    fn allowed(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
+        self.given
+            .iter()
+            .filter(|one| self.regions.allows(&one.address))
     }
 
     pub(crate) fn authorization(&self) -> &Authorization {
@@ -132,11 +161,16 @@ impl Endpoints {
         let before: Vec<u64> = self.given.iter().map(|one| one.failures()).collect();
         self.given.iter().for_each(|one| one.connect_now());
         loop {
+            // Check this first, so that a region that becomes known in between is used.
+            let is_pending = self.regions.is_pending();
             if let Some(connection) = self.usable(avoided) {
                 return Ok(connection);
             }
             let mut failed = self.given.iter().zip(&before);
-            if failed.all(|(one, before)| one.failures() > *before) {
+            let is_hopeless = failed.all(|(one, before)| {
+                one.failures() > *before || !self.regions.allows(&one.address)
+            });
+            if is_hopeless && !is_pending {
                 return Err(self.reasons());
             }
             if changed.changed().await.is_err() {
@@ -147,7 +181,7 @@ impl Endpoints {
 
     /// Returns the addresses of the configured endpoints.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &str> {
-        self.given.iter().map(|one| one.address.as_str())
+        self.allowed().map(|one| one.address.as_str())
     }
 
     /// Returns true if enough calls are in flight, counting the next one, that one endpoint could batch them.
@@ -160,7 +194,7 @@ impl Endpoints {
     /// gets the same endpoint for a run of calls.
     pub(crate) fn next_among(&self, wanted: impl Fn(&str) -> bool) -> Option<Arc<Endpoint>> {
         let usable = |one: &&Arc<Endpoint>| wanted(&one.address) && one.is_connected();
-        let usable: Vec<_> = self.given.iter().filter(usable).collect();
+        let usable: Vec<_> = self.allowed().filter(usable).collect();
         if usable.is_empty() {
             return None;
         }
@@ -174,8 +208,7 @@ impl Endpoints {
 
     /// Returns the connected endpoint with the fewest streams, other than those in `avoided`. Ties are broken randomly.
     pub(crate) fn least_busy(&self, avoided: &HashSet<String>) -> Option<Connection> {
-        self.given
-            .iter()
+        self.allowed()
             .filter(|one| !avoided.contains(&one.address))
             .filter_map(Endpoint::connection)
             .min_by_key(|one| (one.endpoint.pool.streams(), rand::random::<u32>()))
@@ -185,14 +218,17 @@ impl Endpoints {
     pub(crate) async fn reachable(&self, within: Duration) -> Vec<Connection> {
         let addresses: Vec<&str> = self.listed().collect();
         self.connect_to(addresses.into_iter(), within).await;
-        self.given.iter().filter_map(Endpoint::connection).collect()
+        self.allowed().filter_map(Endpoint::connection).collect()
     }
 
     /// Describes why no endpoint is usable.
     pub(crate) fn reasons(&self) -> String {
-        let failures: Vec<_> = self.given.iter().map(|one| one.last_failure()).collect();
-        let problems: Vec<_> = self
-            .given
+        let active = self.active();
+        if active.is_empty() {
+            return self.regions.problem();
+        }
+        let failures: Vec<_> = active.iter().map(|one| one.last_failure()).collect();
+        let problems: Vec<_> = active
             .iter()
             .zip(&failures)
             .map(|(one, failure)| NoConnection::new(&one.address, failure.as_deref()))
@@ -202,9 +238,10 @@ impl Endpoints {
 
     fn usable(&self, avoided: Option<&str>) -> Option<Connection> {
         let start = self.next.fetch_add(1, Ordering::Relaxed);
+        let active = &self.active();
         let round_robin = || {
-            let count = self.given.len();
-            (0..count).map(move |i| &self.given[(start.wrapping_add(i)) % count])
+            let count = active.len();
+            (0..count).map(move |i| &active[(start.wrapping_add(i)) % count])
         };
         round_robin()
             .filter(|one| Some(one.address.as_str()) != avoided)
@@ -217,7 +254,10 @@ impl Endpoints {
     /// cluster.
     fn usable_learned(&self) -> Option<Connection> {
         let learned = self.learned.read().unwrap_or_else(PoisonError::into_inner);
-        learned.values().find_map(|one| one.endpoint.connection())
+        learned
+            .values()
+            .filter(|one| self.regions.allows(&one.endpoint.address))
+            .find_map(|one| one.endpoint.connection())
     }
 
     fn open(&self, address: String) -> Result<Maintained, tonic::transport::Error> {
@@ -265,6 +305,7 @@ mod tests {
             addresses[..1].to_vec(),
             Box::new(connector),
             Authorization::new(None),
+            RegionOptions::default(),
         )
         .unwrap();
         let before: Vec<_> = addresses

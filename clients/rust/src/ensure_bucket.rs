@@ -86,6 +86,9 @@ macro_rules! settings {
                     let read: fn(&proto::Bucket) -> Option<$type> = $read;
                     read(bucket).map(|$value| $text)
                 })*
+                "copies" if !bucket.copies.is_empty() => {
+                    Some(copies_text(bucket.copies.iter().map(|(region, count)| (region.as_str(), *count))))
+                }
                 _ => None,
             }
         }
@@ -102,6 +105,9 @@ settings! {
     /// Sets the replication factor. The default is the cluster's.
     replication(replicas: u32),
     "replication" = replicas.to_string(), |it| Some(it.replication);
+    /// Sets the region whose replicas normally lead the keys of a linearizable bucket.
+    leader_region(region: &str),
+    "leader_region" = region.to_owned(), |it| Some(it.leader_region.as_str()).filter(|name| !name.is_empty());
     /// Sets the consistency level of reads that don't specify one. The default is `Quorum`.
     read_level(level: ConsistencyLevel),
     "read_level" = word(level.as_str_name(), "CONSISTENCY_LEVEL_"), |it| Some(it.default_read());
@@ -127,6 +133,25 @@ fn word(name: &str, prefix: &str) -> String {
     name.trim_start_matches(prefix)
         .to_lowercase()
         .replace('_', "-")
+}
+
+impl EnsureBucket {
+    /// Sets the number of replicas in each region, such as `[("eu", 3), ("us", 3)]`. Use it instead of `replication`.
+    pub fn copies<'a>(mut self, copies: impl IntoIterator<Item = (&'a str, u32)>) -> Self {
+        self.request
+            .settings
+            .insert("copies".to_owned(), copies_text(copies));
+        self
+    }
+}
+
+fn copies_text<'a>(copies: impl IntoIterator<Item = (&'a str, u32)>) -> String {
+    let used = copies.into_iter().filter(|&(_, count)| count > 0);
+    let mut parts: Vec<_> = used
+        .map(|(region, count)| format!("{region}={count}"))
+        .collect();
+    parts.sort();
+    parts.join(",")
 }
 
 impl IntoFuture for EnsureBucket {

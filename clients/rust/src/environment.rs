@@ -18,6 +18,12 @@ pub(crate) fn builder(lookup: impl Fn(&str) -> Option<String>) -> Result<ClientB
     let url = url::parse(endpoint.as_deref().unwrap_or("127.0.0.1:7400"))
         .map_err(|problem| format!("KINDRED_ENDPOINT: {problem}"))?;
     let mut builder = ClientBuilder::at(url);
+    if let Some(region) = variable("KINDRED_REGION") {
+        builder = builder.region(region);
+    }
+    if let Some(list) = variable("KINDRED_FAILOVER") {
+        builder = builder.failover(list.split(',').map(str::trim));
+    }
     let identity = match (variable("KINDRED_CERT"), variable("KINDRED_KEY")) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
         (None, None) => None,

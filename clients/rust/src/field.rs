@@ -133,9 +133,15 @@ impl Field {
     {
         let budget = self.client.inner.budget();
         let mut is_retry = false;
-        retry::on_key(&self.client, kind, &self.key, budget, |attempt, _| {
-            send(attempt, std::mem::replace(&mut is_retry, true))
-        })
+        let is_update = matches!(kind, Kind::Write);
+        retry::on_key(
+            &self.client,
+            kind,
+            &self.key,
+            budget,
+            is_update,
+            |attempt, _| send(attempt, std::mem::replace(&mut is_retry, true)),
+        )
         .await
     }
 

@@ -91,7 +91,7 @@ impl From<ConsistencyLevel> for Strength {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use = "options do nothing until they are passed to an operation"]
 pub struct ReadOptions {
-    strength: Option<Strength>,
+    pub(crate) strength: Option<Strength>,
     min_context: Option<Context>,
     on_conflict: ConflictMode,
     omit_data: bool,
@@ -193,7 +193,7 @@ impl From<ReadOptions> for proto::ReadOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use = "options do nothing until they are passed to an operation"]
 pub struct WriteOptions {
-    strength: Option<Strength>,
+    pub(crate) strength: Option<Strength>,
     handoff: Handoff,
     durability: Durability,
     request_id: Option<RequestId>,

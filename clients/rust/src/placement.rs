@@ -115,6 +115,7 @@ impl Placement {
             |connection, remaining, _| {
                 let mut request = tonic::Request::new(GetPlacementRequest {
                     bucket: bucket.to_owned(),
+                    all_regions: None,
                 });
                 request.set_timeout(remaining);
                 async move {
@@ -217,6 +218,13 @@ impl Router {
         budget: Budget,
         key: &proto::Key,
     ) -> Option<Arc<Endpoint>> {
+        let regions = &client.inner.endpoints.regions;
+        if regions.is_restricted && regions.has_switched.swap(false, Ordering::Relaxed) {
+            self.tables
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .clear();
+        }
         if self.is_listed_only {
             return self.listed_replica(client, key);
         }
@@ -232,6 +240,7 @@ impl Router {
         let endpoints = &client.inner.endpoints;
         placement
             .replica_nodes(Placement::token_of(key))
+            .filter(|node| regions.allows(&node.address))
             .filter_map(|node| endpoints.at(&node.address))
             .find(|endpoint| endpoint.is_connected())
     }
@@ -343,6 +352,7 @@ mod tests {
 
     fn table(partition_bits: u32, replication: u32, homes: Vec<u32>) -> GetPlacementResponse {
         let node = |id: &str| proto::PlacementNode {
+            region: None,
             id: id.to_owned(),
             address: format!("{id}:7400"),
         };

@@ -162,6 +162,8 @@ pub struct ReadReport {
     pub coordinator: String,
     /// The version of the cluster map that was used to choose the replicas.
     pub topology_epoch: u64,
+    /// The region that local levels referred to. `None` if the cluster has no regions or the bucket is linearizable.
+    pub region: Option<String>,
 }
 
 /// The replication progress of a write when it returned. Replication to the remaining replicas continues afterward.
@@ -182,6 +184,8 @@ pub struct WriteReport {
     pub coordinator: String,
     /// The version of the cluster map that was used to choose the replicas.
     pub topology_epoch: u64,
+    /// The region that local levels referred to. `None` if the cluster has no regions or the bucket is linearizable.
+    pub region: Option<String>,
 }
 
 impl From<proto::ReadReport> for ReadReport {
@@ -194,6 +198,7 @@ impl From<proto::ReadReport> for ReadReport {
             repair_started: report.repair_started,
             coordinator: report.coordinator,
             topology_epoch: report.topology_epoch,
+            region: report.region,
         }
     }
 }
@@ -208,6 +213,7 @@ impl From<proto::WriteReport> for WriteReport {
             replayed: report.replayed,
             coordinator: report.coordinator,
             topology_epoch: report.topology_epoch,
+            region: report.region,
         }
     }
 }

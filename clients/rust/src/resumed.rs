@@ -14,6 +14,7 @@ use tonic::{Status, Streaming};
 
 use crate::connection::{Connection, Transport};
 use crate::error::{Error, Kind};
+use crate::regions::Regions;
 use crate::retry::{self, Attempts, Budget};
 use crate::trace::Trace;
 use crate::{Client, Entry, ErrorReason, GetResult, KeyState, defaults, proto, request};
@@ -179,6 +180,7 @@ async fn follow<R: Resumable>(
                     &connection,
                     &messages,
                     &mut has_moved,
+                    &inner.endpoints.regions,
                 )
                 .await
                 {
@@ -229,14 +231,12 @@ async fn forward<R: Resumable>(
     connection: &Connection,
     messages: &mpsc::Sender<Result<R::Message, Error>>,
     has_moved: &mut bool,
+    regions: &Regions,
 ) -> Result<(), Error> {
-    let failure = |status| retry::failure(Kind::Read, connection, status);
-    let reservation = connection.endpoint.pool.reserve().await.map_err(failure)?;
-    let mut stream = request
-        .open(reservation.transport.clone(), trace)
-        .await
-        .map_err(failure)?;
-    while let Some(message) = stream.message().await.map_err(failure)? {
+    let reservation = in_region(regions, connection, connection.endpoint.pool.reserve()).await?;
+    let opened = request.open(reservation.transport.clone(), trace);
+    let mut stream = in_region(regions, connection, opened).await?;
+    while let Some(message) = in_region(regions, connection, stream.message()).await? {
         *has_moved = true;
         let is_last = !request.advance(&message);
         if messages.send(Ok(message)).await.is_err() || is_last {
@@ -245,6 +245,21 @@ async fn forward<R: Resumable>(
     }
     let cause = "the server ended the stream";
     Err(Error::disconnected(Kind::Read, connection.address(), cause))
+}
+
+/// Runs one step of a stream, unless the client leaves the connection's region first.
+async fn in_region<T>(
+    regions: &Regions,
+    connection: &Connection,
+    step: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        biased;
+        () = regions.left(connection.address()) => {
+            Err(Error::unreachable(Kind::Read, "the client switched to another region"))
+        }
+        result = step => result.map_err(|status| retry::failure(Kind::Read, connection, status)),
+    }
 }
 
 impl Entry {

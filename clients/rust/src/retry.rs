@@ -55,6 +55,7 @@ impl Attempts {
         self.made += 1;
         if self.failed_at.is_none()
             && let Some(connection) = replica.as_ref().and_then(Endpoint::connection)
+            && endpoints.regions.allows(connection.address())
         {
             return Ok(connection);
         }
@@ -120,20 +121,57 @@ impl Attempts {
 
 /// Retries an operation until it succeeds, fails permanently or exhausts its budget. `attempt` receives the remaining
 /// time and whether an earlier attempt may have been applied.
-pub(crate) async fn run<T, F>(
+pub(crate) fn run<T, F>(
     kind: Kind,
     budget: Budget,
     endpoints: &Endpoints,
     replica: Option<Arc<Endpoint>>,
+    attempt: impl FnMut(Connection, Duration, bool) -> F + Send,
+) -> impl Future<Output = Result<T, Error>>
+where
+    F: Future<Output = Result<T, Error>> + Send,
+{
+    run_attempts(kind, budget, endpoints, replica, false, attempt)
+}
+
+/// Works like [`run`]. With `stays_in_region`, retries stay in the region of an attempt that may have been applied.
+async fn run_attempts<T, F>(
+    kind: Kind,
+    budget: Budget,
+    endpoints: &Endpoints,
+    replica: Option<Arc<Endpoint>>,
+    stays_in_region: bool,
     mut attempt: impl FnMut(Connection, Duration, bool) -> F + Send,
 ) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>> + Send,
 {
     let mut attempts = Attempts::new(kind, budget);
+    let mut origin: Option<Arc<Endpoint>> = None;
     loop {
-        let result = match attempts.connection(endpoints, replica.clone()).await {
+        let connection = match (
+            attempts.connection(endpoints, replica.clone()).await,
+            &origin,
+        ) {
+            (Ok(wanted), Some(origin)) if attempts.unknown => {
+                let near = Box::pin(endpoints.regions.near(origin, wanted, budget.deadline)).await;
+                near.ok_or_else(|| {
+                    Error::unreachable(
+                        kind,
+                        format!(
+                            "no connection to {} or another node of its region",
+                            origin.address
+                        ),
+                    )
+                })
+            }
+            (connection, _) => connection,
+        };
+        let result = match connection {
             Ok(connection) => {
+                if stays_in_region && !attempts.unknown {
+                    origin = Some(Arc::clone(&connection.endpoint));
+                }
                 let in_flight = attempt(connection.clone(), attempts.remaining(), attempts.unknown);
                 timeout_at(budget.deadline, in_flight)
                     .await
@@ -155,6 +193,7 @@ pub(crate) async fn on_key<T, F>(
     kind: Kind,
     key: &proto::Key,
     budget: Budget,
+    stays_in_region: bool,
     mut send: impl FnMut(Attempt, bool) -> F + Send,
 ) -> Result<T, Error>
 where
@@ -167,11 +206,12 @@ where
     if replica.is_none() && endpoints.are_busy() {
         replica = endpoints.next_among(|_| true);
     }
-    run(
+    run_attempts(
         kind,
         budget,
         endpoints,
         replica,
+        stays_in_region,
         |connection, _, unknown| {
             let attempt = Attempt {
                 connection: connection.clone(),

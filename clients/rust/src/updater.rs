@@ -11,8 +11,8 @@ use crate::operation::wire_duration;
 use crate::proto::{self, ErrorReason, put_request};
 use crate::retry::Budget;
 use crate::{
-    Change, Client, ConsistencyLevel, Context, GetResult, PutResult, ReadOptions, Updated, Value,
-    Version, WriteOptions,
+    Change, Client, Context, GetResult, PutResult, ReadOptions, Updated, Value, Version,
+    WriteOptions, update_reads,
 };
 
 /// Merges siblings. Unlike a [`Resolver`](crate::Resolver), it can fail, because a typed bucket must decode them.
@@ -66,6 +66,8 @@ pub(crate) struct Updater<'a> {
     key: proto::Key,
     resolver: Option<Merge<'a>>,
     read: ReadOptions,
+    /// True if the update has its own write options with a local level.
+    stays_local: bool,
     write: WriteOptions,
     inherited: Inherited,
     ttl: Option<Duration>,
@@ -81,6 +83,10 @@ impl<'a> Updater<'a> {
         resolver: Option<Merge<'a>>,
         options: UpdateOptions,
     ) -> Self {
+        let stays_local = options
+            .write
+            .as_ref()
+            .is_some_and(|write| update_reads::is_local(write.strength));
         let (write, inherited) = match options.write {
             Some(write) => (write, Inherited::NONE),
             None => (client.inner.write.clone(), Inherited::ALL),
@@ -89,7 +95,8 @@ impl<'a> Updater<'a> {
             client,
             key,
             resolver,
-            read: options.read.or_consistency(ConsistencyLevel::Quorum),
+            read: options.read,
+            stays_local,
             write,
             inherited,
             ttl: options.ttl,
@@ -152,11 +159,13 @@ impl<'a> Updater<'a> {
         if let Some(context) = seen {
             options = options.min_context(context.clone());
         }
-        let request = proto::GetRequest {
-            key: Some(self.key.clone()),
-            options: Some(options.into()),
-        };
-        self.client.call_within(request, self.budget)
+        update_reads::read(
+            self.client,
+            &self.key,
+            options,
+            self.stays_local,
+            self.budget,
+        )
     }
 
     async fn write(

@@ -2,13 +2,17 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use crate::regions::is_name;
+
 const DEFAULT_PORT: u16 = 7400;
 
 /// The endpoints in a connection string, each in the form `host:port`.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Url {
     pub(crate) endpoints: Vec<String>,
     pub(crate) is_tls: bool,
+    pub(crate) region: Option<String>,
+    pub(crate) failover: Vec<String>,
 }
 
 /// Parses a connection string. The error never quotes user info or a query, because they may contain a secret.
@@ -19,6 +23,11 @@ pub(crate) fn parse(text: &str) -> Result<Url, String> {
                 .to_owned(),
         );
     }
+    let mut url = Url::default();
+    let text = match text.trim().split_once('?') {
+        Some((rest, query)) if rest.contains("://") && read_query(query, &mut url) => rest,
+        _ => text,
+    };
     let (scheme, hosts) = match text.trim().split_once("://") {
         Some((scheme, rest)) => (
             Some(scheme.to_lowercase()),
@@ -31,7 +40,7 @@ pub(crate) fn parse(text: &str) -> Result<Url, String> {
     }
     if hosts.contains(['/', '?', '#']) {
         return Err(
-            "a URL can't have a path or a query: use the form kindred://a:7400,b:7400".to_owned(),
+            "a URL can't have a path or a query, except ?region=eu&failover=us: use the form kindred://a:7400,b:7400".to_owned(),
         );
     }
     let default_port = scheme.is_some().then_some(DEFAULT_PORT);
@@ -43,7 +52,24 @@ pub(crate) fn parse(text: &str) -> Result<Url, String> {
     Ok(Url {
         endpoints: endpoints.collect::<Result<_, _>>()?,
         is_tls: scheme.as_deref() == Some("kindreds"),
+        ..url
     })
+}
+
+/// Returns false unless the query sets only the region and the failover list.
+fn read_query(query: &str, url: &mut Url) -> bool {
+    query
+        .split('&')
+        .all(|parameter| match parameter.split_once('=') {
+            Some(("region", name)) => {
+                is_name(name) && url.region.replace(name.to_owned()).is_none()
+            }
+            Some(("failover", list)) => {
+                url.failover.extend(list.split(',').map(str::to_owned));
+                list.split(',').all(is_name)
+            }
+            _ => false,
+        })
 }
 
 fn endpoint(text: &str, default_port: Option<u16>) -> Option<String> {
@@ -94,7 +120,14 @@ mod tests {
             ("a:1, b:2", "a:1 b:2", false),
         ] {
             let endpoints = endpoints.split(' ').map(str::to_owned).collect();
-            assert_eq!(parse(text), Ok(Url { endpoints, is_tls }));
+            assert_eq!(
+                parse(text),
+                Ok(Url {
+                    endpoints,
+                    is_tls,
+                    ..Url::default()
+                })
+            );
         }
     }
 

@@ -112,6 +112,13 @@ impl Watch {
         self
     }
 
+    /// Sets the level of the reads that [`WatchEvent::Synced`] refers to. It matters only in a cluster with regions. The
+    /// default is the bucket's read level.
+    pub fn consistency(mut self, level: proto::ConsistencyLevel) -> Self {
+        self.request.consistency = Some(level.into());
+        self
+    }
+
     /// Resumes an earlier watch of the same keys instead of starting from now. See [`WatchEvents::resume_token`].
     pub fn resume(mut self, token: impl Into<Bytes>) -> Self {
         self.request.resume_token = token.into();

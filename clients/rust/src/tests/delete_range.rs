@@ -20,6 +20,13 @@ struct BusyOnce(AtomicBool);
 
 #[tonic::async_trait]
 impl OperationService for BusyOnce {
+    async fn start_barrier(
+        &self,
+        _: Request<proto::StartBarrierRequest>,
+    ) -> Result<Response<proto::StartBarrierResponse>, Status> {
+        Err(Status::unimplemented("not part of this test"))
+    }
+
     type WatchOperationStream = tokio_stream::Empty<Result<proto::WatchOperationResponse, Status>>;
 
     async fn start_delete(

@@ -27,6 +27,7 @@ fn advertise(nodes: &[Node], first_address: &str) {
     let placed = std::iter::once(first_address)
         .chain(others)
         .map(|address| proto::PlacementNode {
+            region: None,
             id: address.to_owned(),
             address: address.to_owned(),
         });

@@ -8,6 +8,7 @@ mod linearizable;
 mod listed_routing;
 mod node;
 mod operations;
+mod regions;
 mod retries;
 mod scan_and_watch;
 mod scripted_streams;

@@ -9,10 +9,11 @@ use tonic::{Request, Response, Status};
 use super::node::Responses;
 use crate::proto::{self, topology_service_server::TopologyService};
 
-/// Serves a placement table if the test sets one, and never responds to anything else.
+/// Serves the node's region, and a placement table if the test sets one. It never responds to anything else.
 #[derive(Clone, Default)]
 pub(super) struct Topology {
     pub(super) placement: Arc<Mutex<Option<Result<proto::GetPlacementResponse, Status>>>>,
+    pub(super) region: Arc<Mutex<Option<proto::RegionStatus>>>,
     pub(super) fetches: Arc<AtomicUsize>,
 }
 
@@ -22,7 +23,10 @@ impl TopologyService for Topology {
         &self,
         _: Request<proto::GetTopologyRequest>,
     ) -> Result<Response<proto::GetTopologyResponse>, Status> {
-        pending().await
+        Ok(Response::new(proto::GetTopologyResponse {
+            topology: None,
+            region_status: self.region.lock().unwrap().clone(),
+        }))
     }
 
     type WatchTopologyStream = Responses<proto::WatchTopologyResponse>;

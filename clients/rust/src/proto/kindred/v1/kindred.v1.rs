@@ -183,9 +183,9 @@ pub struct Members {
 pub struct ReadOptions {
     /// A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
     /// covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
-    /// The server queries additional replicas until it finds those writes. If it can't find them, the call fails with
-    /// `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older state. Default: empty, which imposes no
-    /// requirement.
+    /// The server queries additional replicas until it finds those writes, first in its own region and then in the others.
+    /// If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
+    /// state. Default: empty, which imposes no requirement.
     #[prost(bytes="bytes", tag="3")]
     pub min_context: ::prost::bytes::Bytes,
     /// What to return when the key has siblings. Default: `CONFLICT_MODE_RETURN_ALL`.
@@ -288,6 +288,10 @@ pub struct ReadReport {
     /// The map version that determined which replicas were queried.
     #[prost(uint64, tag="7")]
     pub topology_epoch: u64,
+    /// The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+    /// cluster has no regions or the bucket is linearizable.
+    #[prost(string, optional, tag="8")]
+    pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The replication status of a write at the time of the response. Replication to all N replicas continues afterward.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -316,6 +320,10 @@ pub struct WriteReport {
     /// The map version that determined which replicas received the write.
     #[prost(uint64, tag="7")]
     pub topology_epoch: u64,
+    /// The region of the node that the client called, which `LOCAL_ONE` and `LOCAL_QUORUM` refer to. It is unset if the
+    /// cluster has no regions or the bucket is linearizable.
+    #[prost(string, optional, tag="8")]
+    pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Structured information about a failure. A failed call carries this message in `google.rpc.Status.details`, inside the
 /// `grpc-status-details-bin` trailer. A failed item in a batch or a pipeline carries it in `ItemStatus.detail`.
@@ -360,6 +368,10 @@ pub struct ErrorDetail {
     /// empty.
     #[prost(string, tag="11")]
     pub field: ::prost::alloc::string::String,
+    /// The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
+    /// `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+    #[prost(string, optional, tag="12")]
+    pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The failure of one replica during a request.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -395,8 +407,10 @@ pub struct ItemStatus {
 /// both use `QUORUM`. If the level requires more than N replicas, the call fails with `INVALID_ARGUMENT`
 /// (`INVALID_REQUEST`).
 ///
-/// Kindred currently treats a cluster as a single data center. As a result, `LOCAL_ONE` is the same as `ONE`, and both
-/// `LOCAL_QUORUM` and `EACH_QUORUM` are the same as `QUORUM`.
+/// In a cluster with regions, N is the total over all regions. The region of a request is that of the node that the
+/// client called. The request's local replicas are the key's replicas in that region, or all of its replicas if the
+/// region has none. In a cluster without regions, `LOCAL_ONE` is the same as `ONE`, and both `LOCAL_QUORUM` and
+/// `EACH_QUORUM` are the same as `QUORUM`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ConsistencyLevel {
@@ -416,11 +430,14 @@ pub enum ConsistencyLevel {
     Quorum = 5,
     /// All N replicas.
     All = 6,
-    /// One replica in the coordinator's data center.
+    /// One of the local replicas.
     LocalOne = 7,
-    /// A majority of the replicas in the coordinator's data center.
+    /// A majority of the local replicas. Reads and writes at this level overlap if they go through the same region. They
+    /// don't overlap with `QUORUM`, or with `LOCAL_QUORUM` in another region. To read your own write in another region,
+    /// set `ReadOptions.min_context`.
     LocalQuorum = 8,
-    /// A majority of the replicas in every data center.
+    /// A majority of the replicas in every region that has copies of the bucket. A read or write at this level overlaps
+    /// with `QUORUM`, and with `LOCAL_QUORUM` in every region. It fails while any of those regions is unreachable.
     EachQuorum = 9,
     /// The operation takes effect at a single instant between its request and its response. Every operation in a
     /// linearizable bucket has this guarantee. Linearizable buckets accept only this level and `QUORUM`, and treat the two
@@ -804,7 +821,7 @@ impl WriteOutcome {
     }
 }
 /// The effective settings of a bucket, with defaults filled in.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Bucket {
     /// The name of the bucket: 1 to 64 characters from `a-z`, `0-9`, `_`, `.` and `-`.
     #[prost(string, tag="1")]
@@ -845,6 +862,14 @@ pub struct Bucket {
     /// The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
     #[prost(uint64, tag="17")]
     pub max_value_bytes: u64,
+    /// The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
+    /// regions.
+    #[prost(btree_map="string, uint32", tag="20")]
+    pub copies: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u32>,
+    /// The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
+    /// cluster has no regions.
+    #[prost(string, tag="21")]
+    pub leader_region: ::prost::alloc::string::String,
 }
 /// A request for one bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -854,7 +879,7 @@ pub struct GetBucketRequest {
     pub name: ::prost::alloc::string::String,
 }
 /// The requested bucket.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetBucketResponse {
     /// The bucket and its settings.
     #[prost(message, optional, tag="1")]
@@ -928,7 +953,7 @@ pub struct Node {
     /// The gRPC address for clients, as `host:port`.
     #[prost(string, tag="2")]
     pub address: ::prost::alloc::string::String,
-    /// The data center of the node. It is empty if none is configured.
+    /// The region of the node. It is empty if the cluster has no regions.
     #[prost(string, tag="3")]
     pub datacenter: ::prost::alloc::string::String,
     /// The zone of the node, such as a host, a rack or an availability zone. Kindred places the replicas of a key in
@@ -1011,6 +1036,36 @@ pub struct GetTopologyResponse {
     /// The current topology.
     #[prost(message, optional, tag="1")]
     pub topology: ::core::option::Option<Topology>,
+    /// The responding node's region and replication lag. It is unset if the cluster has no regions. The lag changes
+    /// constantly, so `WatchTopology` doesn't report it.
+    #[prost(message, optional, tag="2")]
+    pub region_status: ::core::option::Option<RegionStatus>,
+}
+/// A node's region, and how far the node may be behind the other regions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RegionStatus {
+    /// The region of the node.
+    #[prost(string, tag="1")]
+    pub region: ::prost::alloc::string::String,
+    /// One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
+    /// covers all writes at quorum levels. The list is empty if the node stores no keys.
+    #[prost(message, repeated, tag="2")]
+    pub lags: ::prost::alloc::vec::Vec<RegionLag>,
+    /// Whether the node is ready for requests, as its readiness check reports.
+    #[prost(bool, tag="3")]
+    pub ready: bool,
+}
+/// An upper bound on how far a node is behind a region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionLag {
+    /// The source region.
+    #[prost(string, tag="1")]
+    pub from_region: ::prost::alloc::string::String,
+    /// For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
+    /// this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
+    /// yet, for example after a restart. Treat an unset value as infinite.
+    #[prost(message, optional, tag="2")]
+    pub lag: ::core::option::Option<::prost_types::Duration>,
 }
 /// A request to watch the topology.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1059,6 +1114,9 @@ pub struct ReplicaPlace {
     /// The state of the node as the responding node sees it.
     #[prost(enumeration="NodeState", tag="3")]
     pub state: i32,
+    /// The node's region. It is unset if the cluster has no regions.
+    #[prost(string, optional, tag="4")]
+    pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A request for the placement table of one bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1067,6 +1125,11 @@ pub struct GetPlacementRequest {
     /// bucket.
     #[prost(string, tag="1")]
     pub bucket: ::prost::alloc::string::String,
+    /// Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
+    /// region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
+    /// bucket always covers all regions. Default: false.
+    #[prost(bool, optional, tag="2")]
+    pub all_regions: ::core::option::Option<bool>,
 }
 /// The placement table of one bucket.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1075,17 +1138,17 @@ pub struct GetPlacementResponse {
     #[prost(uint64, tag="1")]
     pub topology_epoch: u64,
     /// The hash function, as in `Topology.hash`. A client that doesn't recognize the function should send requests to any
-    /// node.
+    /// node. This field and `homes` are empty if the table is limited to a region that has no copies of the bucket.
     #[prost(string, tag="2")]
     pub hash: ::prost::alloc::string::String,
     /// The number of high-order bits of a ring token that form the partition number, from 0 to 16. The ring has
     /// 2^`partition_bits` partitions.
     #[prost(uint32, tag="3")]
     pub partition_bits: u32,
-    /// The replication factor (N), at least 1.
+    /// The number of replicas that the table lists for each partition (N). It is at least 1, unless `hash` is empty.
     #[prost(uint32, tag="4")]
     pub replication: u32,
-    /// All nodes, sorted by ID.
+    /// All nodes in the regions that the table covers, sorted by ID.
     #[prost(message, repeated, tag="5")]
     pub nodes: ::prost::alloc::vec::Vec<PlacementNode>,
     /// The replicas of all partitions, as zero-based indexes into `nodes`. The replicas of partition `p`, in preference
@@ -1102,6 +1165,9 @@ pub struct PlacementNode {
     /// The gRPC address for clients, as `host:port`.
     #[prost(string, tag="2")]
     pub address: ::prost::alloc::string::String,
+    /// The node's region. It is unset if the cluster has no regions.
+    #[prost(string, optional, tag="3")]
+    pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
 /// are stored. The state never affects which nodes are a key's replicas.
@@ -1220,6 +1286,9 @@ pub struct GetNodeStatusResponse {
     /// problems.
     #[prost(string, repeated, tag="3")]
     pub alarms: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The node's region and replication lag. It is unset if the cluster has no regions.
+    #[prost(message, optional, tag="4")]
+    pub region_status: ::core::option::Option<RegionStatus>,
 }
 /// A request for the health of the members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1283,6 +1352,9 @@ pub struct MemberHealth {
     /// The approximate size of the stored data. The member measures it at most every ten seconds.
     #[prost(uint64, tag="13")]
     pub data_bytes: u64,
+    /// The member's region and replication lag. It is unset if the cluster has no regions.
+    #[prost(message, optional, tag="14")]
+    pub region_status: ::core::option::Option<RegionStatus>,
 }
 /// A problem that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2103,8 +2175,9 @@ pub struct GetWriteOutcomeRequest {
     /// The request ID of the write, exactly 16 bytes. Required.
     #[prost(bytes="bytes", tag="2")]
     pub request_id: ::prost::bytes::Bytes,
-    /// How many replicas to query. All options other than `consistency` and `replicas` are ignored. Default: the bucket's
-    /// settings.
+    /// How many replicas to query. All options other than `consistency` and `replicas` are ignored. A local level
+    /// queries only the local replicas, so use another level to find a write that went through another region. Default:
+    /// the bucket's settings.
     #[prost(message, optional, tag="3")]
     pub options: ::core::option::Option<ReadOptions>,
 }
@@ -2323,10 +2396,37 @@ pub struct StartDeleteRequest {
     /// deletes keys regardless of when they were written.
     #[prost(message, optional, tag="5")]
     pub written_before: ::core::option::Option<::prost_types::Timestamp>,
+    /// Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
+    /// regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
+    /// linearizable bucket or in a cluster without regions. Default: false.
+    #[prost(bool, optional, tag="6")]
+    pub local: ::core::option::Option<bool>,
 }
 /// The result of starting a range deletion.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StartDeleteResponse {
+    /// The new operation.
+    #[prost(message, optional, tag="1")]
+    pub operation: ::core::option::Option<LongRunning>,
+}
+/// A request to start a barrier.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartBarrierRequest {
+    /// The region that must catch up. Required.
+    #[prost(string, tag="1")]
+    pub region: ::prost::alloc::string::String,
+    /// The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
+    /// each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
+    /// and promises nothing about the skipped members' own data. Default: none.
+    #[prost(string, repeated, tag="2")]
+    pub without_node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes.
+    #[prost(message, optional, tag="3")]
+    pub timeout: ::core::option::Option<::prost_types::Duration>,
+}
+/// The result of starting a barrier.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StartBarrierResponse {
     /// The new operation.
     #[prost(message, optional, tag="1")]
     pub operation: ::core::option::Option<LongRunning>,
@@ -2337,7 +2437,7 @@ pub struct LongRunning {
     /// The ID of the operation, which is unique on its node.
     #[prost(string, tag="1")]
     pub id: ::prost::alloc::string::String,
-    /// The kind of operation: `repair` or `delete`.
+    /// The kind of operation: `repair`, `delete` or `barrier`.
     #[prost(string, tag="2")]
     pub kind: ::prost::alloc::string::String,
     /// The state of the operation.
@@ -2360,6 +2460,10 @@ pub struct LongRunning {
     ///
     /// A deletion reports `keys_seen`, `keys_deleted` and `keys_left`. For a deletion, `keys_left` counts the keys that
     /// changed during the operation or that had too few available replicas. Run the deletion again to remove those keys.
+    ///
+    /// A barrier reports `members_total`, `members_drained`, `nodes_total`, `nodes_synced`, `keys_repaired` and `restarts`.
+    /// A member is drained once it has delivered its hints. The nodes are the members in the barrier's region. `restarts`
+    /// counts how often the barrier started over because the cluster map changed or a member restarted.
     #[prost(btree_map="string, uint64", tag="7")]
     pub counters: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
     /// Why the operation failed. It is unset unless the operation failed.
@@ -2494,6 +2598,12 @@ pub struct WatchRequest {
     /// Whether to omit `Value.data`. Default: false.
     #[prost(bool, tag="5")]
     pub omit_data: bool,
+    /// The consistency level of the reads that `WatchResponse.synced` refers to: `QUORUM`, `LOCAL_QUORUM` or
+    /// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
+    /// only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
+    /// Default: `Bucket.default_read`.
+    #[prost(enumeration="ConsistencyLevel", optional, tag="6")]
+    pub consistency: ::core::option::Option<i32>,
     /// The keys to watch. Required.
     #[prost(oneof="watch_request::Target", tags="1, 2")]
     pub target: ::core::option::Option<watch_request::Target>,
@@ -2526,8 +2636,8 @@ pub struct WatchResponse {
     pub gap: bool,
     /// Whether the watch has caught up. The server sets this flag once after the watch starts, and once after each gap. If
     /// you set `include_current`, it means that the current state of all watched keys has been sent. Otherwise, it means
-    /// that you can now read the keys at `QUORUM` without missing a write. Every earlier write either appears in those
-    /// reads or is delivered by the watch.
+    /// that you can now read the keys at the quorum level in `WatchRequest.consistency` without missing a write. Every
+    /// earlier write either appears in those reads or is delivered by the watch.
     #[prost(bool, tag="3")]
     pub synced: bool,
     /// The time up to which the watch is complete. The server has sent every write that any replica accepted between the

@@ -2636,6 +2636,30 @@ pub mod operation_service_client {
                 .insert(GrpcMethod::new("kindred.v1.OperationService", "StartDelete"));
             self.inner.unary(req, path, codec).await
         }
+        pub async fn start_barrier(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartBarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartBarrierResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/kindred.v1.OperationService/StartBarrier",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kindred.v1.OperationService", "StartBarrier"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn get_operation(
             &mut self,
             request: impl tonic::IntoRequest<super::GetOperationRequest>,
@@ -2766,6 +2790,13 @@ pub mod operation_service_server {
             request: tonic::Request<super::StartDeleteRequest>,
         ) -> std::result::Result<
             tonic::Response<super::StartDeleteResponse>,
+            tonic::Status,
+        >;
+        async fn start_barrier(
+            &self,
+            request: tonic::Request<super::StartBarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartBarrierResponse>,
             tonic::Status,
         >;
         async fn get_operation(
@@ -2954,6 +2985,52 @@ pub mod operation_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = StartDeleteSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/kindred.v1.OperationService/StartBarrier" => {
+                    #[allow(non_camel_case_types)]
+                    struct StartBarrierSvc<T: OperationService>(pub Arc<T>);
+                    impl<
+                        T: OperationService,
+                    > tonic::server::UnaryService<super::StartBarrierRequest>
+                    for StartBarrierSvc<T> {
+                        type Response = super::StartBarrierResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::StartBarrierRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as OperationService>::start_barrier(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = StartBarrierSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
