@@ -26,3 +26,6 @@ export function conflictPolicyOf(bucket: string): 'siblings' | 'last-write-wins'
 export function defaultTtlMs(bucket: string): number | undefined {
   return bucket === 'short-lived' ? shortLivedMs : undefined;
 }
+
+/** The key without running totals, where later calls can't make up for a lost addition. */
+export const plainKey = 'plain';

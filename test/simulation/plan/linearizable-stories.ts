@@ -4,8 +4,7 @@
  */
 
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
-import { plainKey } from '../../workload/profiles/counter-profile.ts';
-import { linearizableBucket } from '../../workload/workload-buckets.ts';
+import { linearizableBucket, plainKey } from '../../workload/workload-buckets.ts';
 import { numbered, type Timed } from './draw-faults.ts';
 import type { ClientPlan, ClientProfile, SeedPlan } from './seed-plan.ts';
 

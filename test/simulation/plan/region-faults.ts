@@ -233,8 +233,12 @@ function tightLag(random: SeededRandom): StoryPlan {
 /** Writes reach a relay so late that its neighbors have collected the tombstones of their keys, which it can't do yet. */
 function lateRelay(random: SeededRandom): StoryPlan {
   const scene = new Scene(random, shapeOf({ eu: 1, us: 2 }, { eu: 1, us: 2 }), 1_200);
-  const extraMs = random.between(19_000, 22_000);
-  const link = { from: 'n1', to: random.pick(scene.nodesIn('us')) };
+  const extraMs = random.between(18_000, 20_000);
+  const [relay, neighbor] = random.pick([
+    ['n2', 'n3'],
+    ['n3', 'n2'],
+  ] as const);
+  const link = { from: 'n1', to: relay };
   const client = {
     profile: 'deleter',
     home: 'eu',
@@ -247,6 +251,8 @@ function lateRelay(random: SeededRandom): StoryPlan {
     isCalm: true,
     faults: [
       { ...link, atMs: 0, kind: 'slow-link', extraMs, forMs: extraMs + 2_000 },
+      // Anti-entropy with the relay would soon give the tombstones back to the neighbor.
+      { atMs: 15_500, kind: 'slow-link', from: neighbor, to: relay, extraMs: 1_200, forMs: 7_000 },
       // The last fault keeps the run going until the writes have arrived.
       { ...link, atMs: extraMs + 2_000, kind: 'cut' },
     ],

@@ -11,9 +11,8 @@ import type { CallResult, ClientTransport } from '../client-transport.ts';
 import { keyOf } from '../intended-operation.ts';
 import type { KnownKey } from '../known-key.ts';
 import { anotherNode, drawRequestId, drawTimeoutMs, pickKey, pickNode } from '../operation-draw.ts';
+import { plainKey } from '../workload-buckets.ts';
 
-/** The key without running totals, where later calls can't make up for a lost addition. */
-export const plainKey = 'plain';
 const attemptsMax = 4;
 const lateMessagePercent = 25;
 
