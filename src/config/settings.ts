@@ -176,7 +176,7 @@ export const settings = z.strictObject({
     copies: z.record(regionName(), integer(0, 15)).optional(),
     /**
      * The region whose replicas normally lead the keys of a linearizable bucket. Requests are fastest in that region.
-     * @default the first region in `copies`, in alphabetical order
+     * @default the region with the most copies, or the first by name in a tie
      */
     leader_region: regionName().optional(),
     /**

@@ -12,20 +12,15 @@ import {
 } from '../layout/regions.ts';
 import { type Arrangement, type ClusterMap, type MapMember, targetOf } from './cluster-map.ts';
 
-/**
- * Returns the bucket with new copies. A linearizable bucket keeps its leaders in their region if it still has copies there.
- * Otherwise they move to the region with the most copies, rather than to a tiebreaker.
- */
+/** Returns the bucket with new copies. A linearizable bucket keeps its leaders in their region if it still has copies there. */
 export function withCopies(bucket: Bucket, copies: RegionCopies): Bucket {
   const { leaderRegion, ...rest } = bucket;
   const changed = { ...rest, ...replicationOf(copies) };
   const before = bucket.conflictPolicy === 'linearizable' ? leaderRegionOf(bucket) : undefined;
-  if (before === undefined) return changed;
-  const stays = changed.copies?.[before] !== undefined;
-  const leading = stays ? before : Object.entries(changed.copies ?? {}).sort(([, a], [, b]) => b - a)[0]?.[0];
+  if (before === undefined || changed.copies?.[before] === undefined) return changed;
   // Name the region only if necessary, because that moves the ordinary buckets of the same class to a new class.
-  const isImplied = (leaderRegion === undefined || !stays) && leaderRegionOf(changed) === leading;
-  return isImplied ? changed : { ...changed, leaderRegion: leading };
+  const isImplied = leaderRegion === undefined && leaderRegionOf(changed) === before;
+  return isImplied ? changed : { ...changed, leaderRegion: before };
 }
 
 /** Returns true if the operator must choose the bucket's default level, because QUORUM starts to wait for another region. */

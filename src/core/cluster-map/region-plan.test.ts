@@ -159,9 +159,9 @@ describe('adding a region', () => {
   });
 
   test('leaves the leaders and the class of linearizable buckets where they are', () => {
-    const spread = { ap: 1, eu: 2, us: 2 };
+    const spread = { ap: 1, eu: 1, us: 2 };
     const { next } = plan(wide, { add: members('a1'), copies: { leases: spread, locks: spread } });
-    expect(placesIn(next)).toMatchObject({ locks: '3 ap=1,eu=2,us=2@eu', default: '257 eu=3' });
+    expect(placesIn(next)).toMatchObject({ locks: '3 ap=1,eu=1,us=2@eu', default: '257 eu=3' });
   });
 
   test('can be extended or aborted in the copy phase', () => {
@@ -266,6 +266,7 @@ describe('buckets', () => {
     ['default', { replication: 4 }, '257 eu=4'],
     ['carts', { copies: { us: 3 } }, '256 us=3'],
     ['locks', { copies: both, leaderRegion: 'us' }, '3 eu=3,us=3@us'],
+    ['locks', { copies: { eu: 2, us: 3 } }, '3 eu=2,us=3@eu'],
   ])('changes %s with %j', (name, settings, place) => {
     expect(placesIn(finished(changed(changeBucket(alone, name, settings))).present)[name]).toBe(place);
   });

@@ -11,7 +11,7 @@ import { assert } from '../assert.ts';
 import { type NodeId, type PartitionId, partitionId } from '../identity.ts';
 import { assignReplicas, partitionStart } from './bounded-loads.ts';
 import { byRingName, type Layout, type LayoutMember } from './layout.ts';
-import type { Replication } from './regions.ts';
+import { leaderRegionOf, type Replication } from './regions.ts';
 import { buildRing, firstAtOrAfter, type Ring } from './ring.ts';
 import { type Hash64, isPartitionCount } from './token.ts';
 
@@ -35,8 +35,8 @@ export class Placement {
 
   /** The layout must be valid (`layoutProblems`), and have enough members for `wanted` in every region. */
   constructor(layout: Layout, wanted: number | Replication, hash: Hash64) {
-    const { replication, copies, leaderRegion }: Replication =
-      typeof wanted === 'number' ? { replication: wanted } : wanted;
+    const settings: Replication = typeof wanted === 'number' ? { replication: wanted } : wanted;
+    const { replication, copies } = settings;
     assert(isPartitionCount(layout.partitions), 'the number of partitions is a power of two');
     assert(replication >= 1 && replication <= layout.members.length, 'each replica has its own node');
     this.layout = layout;
@@ -46,7 +46,7 @@ export class Placement {
     const replicas =
       copies === undefined
         ? assignReplicas(this.#members, this.#ring, layout.partitions, replication)
-        : assignByRegion(this.#members, layout.partitions, { replication, copies, leaderRegion }, hash);
+        : assignByRegion(this.#members, layout.partitions, settings, hash);
 
     const table: (readonly NodeId[])[] = [];
     // Reuse equal lists, because there are few distinct ones and freezing a list is the most expensive step per partition.
@@ -134,9 +134,11 @@ export class Placement {
 function assignByRegion(
   members: readonly LayoutMember[],
   partitions: number,
-  { replication, copies = {}, leaderRegion }: Replication,
+  settings: Replication,
   hash: Hash64,
 ): Uint16Array {
+  const { replication, copies = {} } = settings;
+  const leaderRegion = leaderRegionOf(settings);
   const replicas = new Uint16Array(partitions * replication);
   const regions = Object.entries(copies).sort(
     ([a], [b]) => Number(b === leaderRegion) - Number(a === leaderRegion),

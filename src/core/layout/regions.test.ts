@@ -5,7 +5,7 @@ import { nodeId, partitionId } from '../identity.ts';
 import type { Bucket } from './bucket.ts';
 import { Placement } from './placement.ts';
 import { classForNewBucket, splitClasses, withFirstClasses } from './region-classes.ts';
-import { type RegionCopies, replicationOf } from './regions.ts';
+import { leaderRegionOf, type RegionCopies, replicationOf } from './regions.ts';
 
 const hash = await loadHash64();
 const partitions = 64;
@@ -36,6 +36,13 @@ describe('placement', () => {
   test('the leader region comes first', () => {
     const replicas = table([...eu, ...us], { ...replicationOf({ eu: 2, us: 1 }), leaderRegion: 'us' });
     expect(replicas.map(([first]) => first)).toEqual(table(us, 1).flat());
+  });
+
+  test('by default, the region with the most copies leads, not a tiebreaker', () => {
+    const replication = replicationOf({ ap: 1, eu: 2, us: 2 });
+    const replicas = table([...membersIn('ap', 1), ...eu, ...us], replication);
+    expect(replicas.map((nodes) => nodes.slice(0, 2))).toEqual(table(eu, 2));
+    expect(leaderRegionOf(replication)).toBe('eu');
   });
 });
 

@@ -66,7 +66,10 @@ export function parseRegionCopies(text: string): RegionCopies | undefined {
   return Object.keys(copies).length === parts.length ? copies : undefined;
 }
 
-/** Returns the region of each partition's first replica, which leads the keys of a linearizable bucket. */
+/**
+ * Returns the region of each partition's first replica, which leads the keys of a linearizable bucket. The default is the region with
+ * the most copies, and the first by name in a tie. Placement depends on this rule, so it must never change.
+ */
 export function leaderRegionOf({ copies = {}, leaderRegion }: Replication): string | undefined {
-  return leaderRegion ?? Object.keys(copies)[0];
+  return leaderRegion ?? Object.entries(copies).sort(([, a], [, b]) => b - a)[0]?.[0];
 }
