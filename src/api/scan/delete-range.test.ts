@@ -21,6 +21,7 @@ beforeAll(async () => {
   const buckets = [
     { ...testBucket, name: 'weak', readLevel: 'one' },
     { ...testBucket, name: 'strong', readLevel: 'three' },
+    { ...testBucket, name: 'spread', readLevel: 'local-one', copies: { eu: 2, us: 1 } },
   ] as const;
   port = await startClientPort({ buckets });
   clients = clientsOf(port.address);
@@ -86,6 +87,23 @@ test('scans at QUORUM, or at the read level of the bucket if that is stronger', 
   for (const bucket of ['default', 'weak', 'strong']) await new Deletion().run({ bucket }, scan);
   expect(levels).toMatchObject([{ level: 'quorum' }, { level: 'quorum' }, { level: 'three' }]);
 });
+
+test.each([
+  ['weak', 'quorum'],
+  ['spread', 'each-quorum'],
+])(
+  'reads a key of bucket %s whose replicas differ at %s, because a weaker read could miss it',
+  async (bucket, level) => {
+    await clients.keyValue.put({ key: { bucket, key: Buffer.from('k') }, value: { data: Buffer.from('v') } });
+    const reads: Strength[] = [];
+    port.coordination.before = ({ strength }, kind) => {
+      if (kind === 'read') reads.push(strength);
+    };
+    const { counters } = await new Deletion().run({ bucket });
+    expect(reads).toMatchObject([{ level }]);
+    expect(counters).toMatchObject({ keys_deleted: 1 });
+  },
+);
 
 test('a canceled deletion stops even if it finds no keys or too few replicas respond', async () => {
   const empty = new Deletion();
