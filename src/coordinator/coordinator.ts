@@ -5,7 +5,7 @@
  * The coordinator checks that enough replicas are up before it sends anything. A write that fails later has an unknown outcome.
  */
 
-import { mostResponses } from '../core/coordinator/consistency-level.ts';
+import { demandOf } from '../core/coordinator/consistency-level.ts';
 import { notEnoughReplicas, OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import { groupBeyond, replaceable } from '../core/coordinator/regional-handoff.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -129,11 +129,11 @@ export class Coordinator implements Coordination {
   async #passOn(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
     const { placed, groups } = plan;
     const parts = this.#partsFor(operation);
-    const required = mostResponses(groups);
+    const demand = demandOf(groups);
     const replicasUp = this.#deps.lists.up(coordinatorsOf(placed, operation.strength));
     const forwarded =
       replicasUp.length > 0
-        ? await forwardWrite(operation, replicasUp, { required, placed }, parts)
+        ? await forwardWrite(operation, replicasUp, { demand, placed }, parts)
         : undefined;
     if (forwarded?.kind === 'forwarded') return forwarded;
     const failures = forwarded?.failures ?? [];
@@ -143,9 +143,9 @@ export class Coordinator implements Coordination {
     const [targets, fallbacks] = [placed.homes.filter(isNear), plan.fallbacks.filter(isNear)];
     // Without regions, `#plan` has already counted the nodes that can store hints if no replica is up.
     const isCounted = forwarded === undefined && placed.regionOf === undefined;
-    if (!isCounted && (!plan.mayActAsFallback || 1 + fallbacks.length < required))
-      throw notForwarded(failures, required);
-    return new HintsOnlyWrite(parts, operation, { placed, targets, fallbacks, required }).run();
+    if (!isCounted && (!plan.mayActAsFallback || 1 + fallbacks.length < demand.responses))
+      throw notForwarded(failures, demand);
+    return new HintsOnlyWrite(parts, operation, { placed, targets, fallbacks, demand }).run();
   }
 
   /** Plans a write. For a new write, throws OperationError if too few nodes are up. A write in progress skips that check. */

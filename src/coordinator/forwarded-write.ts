@@ -1,6 +1,14 @@
 /** Forwards a write from a node that is not a replica of the key. At most one replica processes it and creates the version. */
 
-import { invalid, OperationError, type ReplicaFailure, unmetLevel } from '../core/coordinator/failure.ts';
+import type { Demand } from '../core/coordinator/consistency-level.ts';
+import {
+  invalid,
+  notEnoughReplicas,
+  OperationError,
+  type ReplicaFailure,
+  shortfallOf,
+  unmetLevel,
+} from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts, ForwardResponse, Placed } from './replica-client.ts';
@@ -19,7 +27,7 @@ const overloadedMs = 100;
 export async function forwardWrite(
   { encodeForwarded, forwardedUnder, deadlineMs, strength }: WriteOperation,
   alive: readonly NodeId[],
-  { required, placed: { layoutVersion } }: { readonly required: number; readonly placed: Placed },
+  { demand, placed: { layoutVersion } }: { readonly demand: Demand; readonly placed: Placed },
   { clientOf, env }: Pick<CoordinatorParts, 'clientOf' | 'env'>,
 ): Promise<
   | Extract<WriteResult, { readonly kind: 'forwarded' }>
@@ -44,17 +52,17 @@ export async function forwardWrite(
     if (response.kind === 'result') return { kind: 'forwarded', result: response.bytes };
     failures.push({ node, reason: response.reason });
     if (!didNothing.has(response.reason)) {
-      throw unmetLevel({ outcome: 'unknown', required, alive: alive.length, answered: 0, failures });
+      throw unmetLevel({ outcome: 'unknown', ...shortfallOf(demand, 0), alive: alive.length, failures });
     }
   }
   return { kind: 'not-forwarded', failures };
 }
 
 /** Returns the error for a write that no replica processed, because each one either rejected it or never received it. */
-export function notForwarded(failures: readonly ReplicaFailure[], required: number): OperationError {
+export function notForwarded(failures: readonly ReplicaFailure[], demand: Demand): OperationError {
   if (failures.some((failure) => failure.reason === 'overloaded')) {
     const problem = 'the replicas of the key are overloaded';
     return new OperationError({ kind: 'overloaded', retryAfterMs: overloadedMs, problem });
   }
-  return new OperationError({ kind: 'not-enough-replicas', required, alive: 0 });
+  return notEnoughReplicas(demand, 0);
 }

@@ -5,7 +5,8 @@
  */
 
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
-import { OperationError, type ReplicaFailure, unmetLevel } from '../core/coordinator/failure.ts';
+import type { Demand } from '../core/coordinator/consistency-level.ts';
+import { OperationError, type ReplicaFailure, shortfallOf, unmetLevel } from '../core/coordinator/failure.ts';
 import { failureOfWrite, type HintedWrite } from '../core/coordinator/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -35,7 +36,7 @@ export interface HintsOnlyPlan {
   /** The candidate fallback nodes in order of preference, excluding this node. */
   readonly fallbacks: readonly NodeId[];
   /** The number of nodes that must store hints, including this node. */
-  readonly required: number;
+  readonly demand: Demand;
 }
 
 type State =
@@ -123,7 +124,8 @@ export class HintsOnlyWrite {
 
   /** Sends hints to as many fallback nodes as are still needed. Responds once the level is met or can no longer be met. */
   #askOthers(bytes: Uint8Array, result: WriteResult): void {
-    const { fallbacks, required } = this.#plan;
+    const { fallbacks, demand } = this.#plan;
+    const required = demand.responses;
     while (this.#state === 'asking' && this.#kept + this.#waiting.size < required) {
       const fallback = fallbacks[this.#next];
       if (fallback === undefined) break;
@@ -165,8 +167,8 @@ export class HintsOnlyWrite {
   #fail(): void {
     this.#state = 'decided';
     this.#timer.cancel();
-    const { required, fallbacks } = this.#plan;
-    const counts = { required, alive: 1 + fallbacks.length, answered: this.#kept };
+    const { demand, fallbacks } = this.#plan;
+    const counts = { ...shortfallOf(demand, this.#kept), alive: 1 + fallbacks.length };
     this.#response.reject(unmetLevel({ outcome: 'unknown', ...counts, failures: this.#failures }));
   }
 

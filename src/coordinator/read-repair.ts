@@ -3,29 +3,31 @@
  * stays within the local set, unless it needs a version or a record that only another region has.
  */
 
-import { covers, type Dot, emptyClock } from '../core/causality/clocks.ts';
+import { covers, type Dot, emptyClock, type VectorClock } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { withKnownEpochs } from '../core/causality/coordinated-write.ts';
 import { type CausalContext, clockReaches, emptyContext } from '../core/causality/record.ts';
+import { encodeRecord } from '../core/causality/record-codec.ts';
 import {
-  isLocalLevel,
   lackingGroup,
   nodesWithin,
   quorumLevelOf,
   type ResponseGroup,
   restoreGroupsOf,
   type Strength,
+  staysLocal,
 } from '../core/coordinator/consistency-level.ts';
 import { requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { crc32 } from '../env/crc32.ts';
 import { endAfter, type Span } from '../observe/tracing/span.ts';
 import { findWrite } from './inspection.ts';
 import type { WriteOperation } from './operation.ts';
 import { type ReadAttempt, ReadRun, type ReadRunOptions, type ReadRunResult } from './read-run.ts';
 import { RepairBacklog } from './repair-backlog.ts';
-import type { CoordinatorParts } from './replica-client.ts';
+import type { CoordinatorParts, MergeResponse } from './replica-client.ts';
 import { tracedClients } from './traced-clients.ts';
 
 export interface ReadRepairDependencies extends CoordinatorParts {
@@ -184,6 +186,8 @@ export class ReadRepair {
         { ...repair, attempts, restoreFrom: undefined },
         repair.candidates.length,
       );
+      if (result.core.failures.some(({ node, reason }) => node === self && reason === 'syncing'))
+        return { ...(await this.#fill(wantedContext(context, attempt, clock), repair)), attempt };
       if (result.kind === 'answer') {
         clock = result.record?.clock ?? emptyClock;
         // The merged record may be missing the earlier attempt if the read finished before the replica that has it responded.
@@ -195,9 +199,7 @@ export class ReadRepair {
     if (context === undefined && attempt === undefined) return { ...nothingLearned, attempt };
     const isLocal = staysLocal(strength);
     if (isLocal) {
-      const seen = withKnownEpochs(context ?? emptyContext, clock);
-      const wanted = attempt === undefined ? seen : { ...seen, dots: [...seen.dots, attempt] };
-      const fetched = await this.#fetch(wanted, repair);
+      const fetched = await this.#fetch(wantedContext(context, attempt, clock), repair);
       if (fetched !== undefined) return { ...fetched, attempt };
     }
     return { ...(await this.#repair(operation, isLocal)), attempt };
@@ -208,14 +210,47 @@ export class ReadRepair {
    * majority. Returns `undefined` if no replica had the context in time.
    */
   async #fetch(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome | undefined> {
-    const { env, self } = this.#deps;
-    const here = { nodes: [self], responses: 1 };
-    const attempts = [[...repair.quorum, here], [here]].map((groups) => ({ groups, blockingRepair: true }));
-    // Leave time for the write, which may be able to proceed without the context.
-    const nowMs = env.clock.monotonicMs();
-    const deadlineMs = nowMs + (repair.deadlineMs - nowMs) * fetchShare;
-    const result = await this.#read({ ...repair, minContext, attempts, deadlineMs, restoreFrom: undefined });
+    const here = { nodes: [this.#deps.self], responses: 1 };
+    const result = await this.#search(minContext, repair, [[...repair.quorum, here], [here]]);
     return result.kind === 'answer' ? { ...nothingLearned, hasQuorum: result.attempt === 0 } : undefined;
+  }
+
+  /**
+   * Catches up a store that started empty. Such a store serves no reads, so it can't count toward the quorum, and a read would not
+   * repair it.
+   */
+  async #fill(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome> {
+    const { env, self, clientOf } = this.#deps;
+    const { recordKey, quorum, deadlineMs, placedBy } = repair;
+    const { kind, core } = await this.#search(minContext, repair, [quorum]);
+    if (kind !== 'answer' && kind !== 'context-not-reached') return nothingLearned;
+    if (core.merged === undefined) return { ...nothingLearned, hasQuorum: true };
+    const bytes = encodeRecord(core.merged, crc32);
+    const timeoutMs = Math.max(1, deadlineMs - env.clock.monotonicMs());
+    const response = await new Promise<MergeResponse>((done) =>
+      clientOf(self).merge(
+        recordKey,
+        bytes,
+        { origin: 'read-repair', sync: false },
+        timeoutMs,
+        done,
+        placedBy,
+      ),
+    );
+    return { ...nothingLearned, hasQuorum: response.kind === 'merged' };
+  }
+
+  /** Reads until the result covers the context. `choices` lists the groups that must respond, from strongest to weakest. */
+  #search(
+    minContext: CausalContext,
+    repair: PlacedRepair,
+    choices: readonly (readonly ResponseGroup[])[],
+  ): Promise<ReadRunResult> {
+    const attempts = choices.map((groups) => ({ groups, blockingRepair: true }));
+    // Leave time for the write, which may be able to proceed without the context.
+    const nowMs = this.#deps.env.clock.monotonicMs();
+    const deadlineMs = nowMs + (repair.deadlineMs - nowMs) * fetchShare;
+    return this.#read({ ...repair, minContext, attempts, deadlineMs, restoreFrom: undefined });
   }
 
   #placed({ bucket, recordKey, deadlineMs, strength }: RepairedKey): PlacedRepair {
@@ -259,8 +294,14 @@ export class ReadRepair {
   }
 }
 
-function staysLocal(strength: Strength): boolean {
-  return strength.region !== undefined && isLocalLevel(strength);
+/** Returns the context that covers both the writer's context and the earlier attempt. `known` is the clock that was read so far. */
+function wantedContext(
+  context: CausalContext | undefined,
+  attempt: Dot | undefined,
+  known: VectorClock,
+): CausalContext {
+  const seen = withKnownEpochs(context ?? emptyContext, known);
+  return attempt === undefined ? seen : { ...seen, dots: [...seen.dots, attempt] };
 }
 
 /** Returns whether the local record is corrupt and all other replicas have reported that they have no record. */

@@ -13,6 +13,7 @@ import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
 import { contextOf } from '../core/causality/record.ts';
 import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
 import { nodeId } from '../core/identity.ts';
+import type { Handoff } from '../core/layout/bucket.ts';
 import type { ReadOperation } from './operation.ts';
 
 const record = recordOf(5);
@@ -307,4 +308,37 @@ test('a retried update waits a quarter of its time for an undetected cut', async
     hasQuorum: true,
     tookMs: 250,
   });
+});
+
+test('a store that started empty catches up from the other replicas, although it serves no reads', async () => {
+  for (const [replicas, more] of [
+    ['bc', {}],
+    ['z', { context: minContext }],
+  ] as const) {
+    const cluster = regional();
+    store(cluster, replicas);
+    cluster.of('a').reading = 'syncing';
+    expect(await caughtUp(cluster, 'local-quorum', more)).toMatchObject({ hasQuorum: true, held: record });
+  }
+});
+
+test('a store that started empty does not count toward the majority that it catches up with', async () => {
+  const cluster = regional();
+  store(cluster, 'c');
+  cluster.of('a').reading = 'syncing';
+  cluster.down.add(nodeId('c'));
+  expect(await caughtUp(cluster, 'local-quorum')).toMatchObject({ hasQuorum: false });
+});
+
+test('the errors of forwarded and hints-only writes name the region', async () => {
+  const cluster = regional('bcxyz', { fallbacks: 'd' });
+  const write = (level: ConsistencyLevel, handoff: Handoff = 'strict') =>
+    cluster.end(cluster.write(level, { strength: inEu(level), handoff }));
+  const counts = { required: 2, region: 'eu' };
+  expect(await write('local-quorum')).toMatchObject({ kind: 'not-enough-replicas', ...counts });
+  expect(await write('each-quorum')).toEqual({ kind: 'not-enough-replicas', required: 2, alive: 0 });
+  cluster.of('d').keeping = 'silent';
+  expect(await write('local-quorum', 'sloppy')).toMatchObject({ outcome: 'unknown', answered: 1, ...counts });
+  cluster.of('b').forwarding = { kind: 'failed', reason: 'lost' };
+  expect(await write('local-quorum')).toMatchObject({ outcome: 'unknown', answered: 0, ...counts });
 });

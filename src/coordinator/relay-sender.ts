@@ -117,6 +117,8 @@ export class RelayedWrite {
   readonly #write: OutgoingWrite;
   readonly #routes: readonly RegionRoute[];
   readonly #relays: RelayCore;
+  /** The time at which the calls for this write time out, including those that start late. */
+  readonly #endsMs: number;
   #direct: RegionRoute[] | undefined;
   #hedge: Timer | undefined;
 
@@ -132,6 +134,7 @@ export class RelayedWrite {
     this.#write = write;
     this.#routes = routes;
     this.#relays = new RelayCore(routes, write.groups);
+    this.#endsMs = dependencies.env.clock.monotonicMs() + write.timeoutMs;
   }
 
   /** Returns true if the node is in another region, so that the caller must not send the record to it. */
@@ -165,40 +168,46 @@ export class RelayedWrite {
     }
     for (const route of this.#relays.stranded((replica) => core.stateOf(replica))) {
       span?.child('hedge').end();
-      this.#sendDirectly(route, true);
+      this.#sendDirectly(route);
     }
   }
 
   #responded(route: RegionRoute, response: RelayResponse): void {
     const write = this.#write;
-    const [heir] = route.replicas;
+    const [hintTarget] = route.replicas;
     // If learners miss the record, anti-entropy delivers it during the membership change.
-    if (heir === undefined) return;
+    if (hintTarget === undefined) return;
     if (response.kind === 'relayed') {
       for (const { node, synced } of response.replicas)
         write.responded(node, { kind: 'merged', changed: true, synced });
     } else if (response.reason === 'wrong-layout') {
       // The write is sent again under the newer map, so don't contact the other replicas under this one.
       this.#relays.bypassed(route);
-      write.responded(heir, response);
+      write.responded(hintTarget, response);
       return;
     }
     this.#relays.ended(route);
     this.advance();
     if (response.kind === 'relayed' || this.#direct?.includes(route) === true) return;
-    if (hintable.has(response.reason)) write.missed(heir);
+    if (hintable.has(response.reason)) write.missed(hintTarget);
     // The relay would reject a hint too, for example because its record is corrupt.
-    else this.#sendDirectly(route, false);
+    else this.#sendDirectly(route);
   }
 
-  #sendDirectly(route: RegionRoute, isAwaited: boolean): void {
-    const { core, recordKey, bytes, sync, timeoutMs, placed, span } = this.#write;
+  #sendDirectly(route: RegionRoute): void {
+    const { core, recordKey, bytes, sync, placed, span } = this.#write;
+    const timeoutMs = this.#endsMs - this.#deps.env.clock.monotonicMs();
     this.#relays.bypassed(route);
     this.#direct = [...(this.#direct ?? []), route];
     for (const node of route.replicas) {
       if (core.stateOf(node) === 'held') continue;
+      // After a long pause of this process, the record could resurrect a key whose tombstone has been collected (ADR 16).
+      if (timeoutMs <= 0) {
+        this.#write.responded(node, { kind: 'failed', reason: 'timed-out' });
+        continue;
+      }
       // Use the data channel if the level may still come to depend on this replica.
-      peerReplicaOn(this.#deps.peers, node, isAwaited || this.#hedge !== undefined, span).merge(
+      peerReplicaOn(this.#deps.peers, node, this.#hedge !== undefined, span).merge(
         recordKey,
         bytes,
         { origin: 'write', sync },

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { bucket, recordKey, timeoutMs } from '../../test/support/clusters/coordinated-cluster.ts';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { emptyContext } from '../core/causality/record.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import { SharedReads } from './shared-reads.ts';
 
@@ -64,6 +65,15 @@ test('reads that arrive while four are in flight share one read that starts afte
   expect(reads.running.length).toBe(6);
   await reads.end(5, found(1));
   expect(await late).toEqual(found(1));
+});
+
+test('a local read never waits for reads that may be waiting for another region', () => {
+  const strength = { kind: 'level', level: 'local-quorum', region: 'eu' } as const;
+  const reads = new Reads();
+  reads.begin(4, { strength: { ...strength, level: 'each-quorum' } });
+  reads.begin(4, { strength, minContext: emptyContext });
+  reads.begin(10, { strength });
+  expect(reads.running.length).toBe(12);
 });
 
 test('does not share reads of a key that is not hot', async () => {

@@ -4,7 +4,7 @@
  * every write that was acknowledged before the reader's request.
  */
 
-import { areSameStrengths } from '../core/coordinator/consistency-level.ts';
+import { areSameStrengths, staysLocal } from '../core/coordinator/consistency-level.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
@@ -49,7 +49,9 @@ export class SharedReads {
 
   /** Rejects with OperationError. */
   read(operation: ReadOperation): Promise<ReadResult> {
-    const name = nameOf(operation.recordKey);
+    // Local reads are counted separately, so that they never wait for a read that involves another region.
+    const isLocal = staysLocal(operation.strength) && canShare(operation);
+    const name = isLocal ? `local ${nameOf(operation.recordKey)}` : nameOf(operation.recordKey);
     let key = this.#keys.get(name);
     if (key === undefined) {
       key = { name, running: 0, waiting: undefined };

@@ -161,6 +161,24 @@ test('the coordinator bypasses a relay that is slow or cannot reach its region, 
   expect(cluster.hints('k').toSorted()).toEqual([`${relay}>${second}`, `${relay}>${third}`]);
 });
 
+test('an import that has bypassed its relay still ends at its deadline', async () => {
+  const cluster = await RelayingCluster.start(six, { ...threeEach, write_level: 'each-quorum' });
+  await findRelay(cluster, 'k');
+  for (const id of ['u1', 'u2', 'u3']) cluster.engines.get(id)?.hold();
+  const { coordinator, layout } = cluster.node('e1');
+  const deadlineMs = cluster.env.clock.monotonicMs() + 2_000;
+  const importing = coordinator.import({
+    bucket: layout.buckets.get('default') as Bucket,
+    recordKey: keyOf('imported'),
+    record: decodeRecord(bytesOn(cluster, 'e1', 'k') as Uint8Array),
+    deadlineMs,
+    recordBytesMax: 1 << 20,
+    mayGrow: true,
+  });
+  await expect(cluster.finish(importing)).rejects.toMatchObject({ failure: { outcome: 'unknown' } });
+  expect(cluster.env.clock.monotonicMs() - deadlineMs).toBeLessThan(50);
+});
+
 test('a stalled link delays no local write, holds few of them in memory, and catches up with one copy each', async () => {
   const cluster = await RelayingCluster.start(six, threeEach);
   const keys = Array.from({ length: 40 }, (_, at) => `k${at}`);

@@ -40,6 +40,11 @@ export function isLocalLevel(strength: Strength): boolean {
   return strength.kind === 'level' && (strength.level === 'local-one' || strength.level === 'local-quorum');
 }
 
+/** Returns true if the level is local and the cluster has regions. */
+export function staysLocal(strength: Strength): boolean {
+  return strength.region !== undefined && isLocalLevel(strength);
+}
+
 export function areSameStrengths(one: Strength, other: Strength): boolean {
   if (one.region !== other.region) return false;
   if (one.kind === 'level') return other.kind === 'level' && one.level === other.level;
@@ -53,6 +58,8 @@ export interface ResponseGroup {
   /** Set if the group consists of the replicas in one region. */
   readonly region?: string | undefined;
 }
+
+export type Demand = Omit<ResponseGroup, 'nodes'>;
 
 /** Returns a node's region. Functions that take a `RegionOf` get `undefined` instead if the cluster has no regions. */
 export type RegionOf = (node: NodeId) => string | undefined;
@@ -137,6 +144,13 @@ export function quorumLevelOf(strength: Strength): Strength {
   if (region === undefined) return quorum;
   if (isLocalLevel(strength)) return { kind: 'level', level: 'local-quorum', region };
   return strength.kind === 'level' && strength.level === 'each-quorum' ? strength : { ...quorum, region };
+}
+
+/** Returns the most responses that any group needs, and the region if all groups are limited to the same one. */
+export function demandOf(groups: readonly ResponseGroup[]): Demand {
+  let region = groups[0]?.region;
+  for (const group of groups) if (group.region !== region) region = undefined;
+  return { responses: mostResponses(groups), region };
 }
 
 /** Returns the nodes that belong to at least one of the groups. */

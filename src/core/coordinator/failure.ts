@@ -7,6 +7,7 @@ import type { VersionedRecord } from '../causality/record.ts';
 import type { NodeId } from '../identity.ts';
 import {
   countIn,
+  type Demand,
   type InvalidLevel,
   inRegion,
   lackingGroup,
@@ -172,10 +173,7 @@ export function tooFewUp(
   return notEnoughReplicas(lacking, alive);
 }
 
-export function notEnoughReplicas(
-  { responses: required, region }: ResponseGroup,
-  alive: number,
-): OperationError {
+export function notEnoughReplicas({ responses: required, region }: Demand, alive: number): OperationError {
   const failure = { kind: 'not-enough-replicas', required, alive } as const;
   return new OperationError(region === undefined ? failure : { ...failure, region });
 }
@@ -187,7 +185,7 @@ export interface Shortfall {
   readonly region?: string | undefined;
 }
 
-export function shortfallOf({ responses: required, region }: ResponseGroup, answered: number): Shortfall {
+export function shortfallOf({ responses: required, region }: Demand, answered: number): Shortfall {
   return region === undefined ? { required, answered } : { required, answered, region };
 }
 
