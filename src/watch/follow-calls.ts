@@ -72,8 +72,9 @@ export async function askReplica(
     const timeoutMs = waitMsMax + responseMs;
     const outcome = await request(deps.peers.link(node), 'followChanges', call, { timeoutMs });
     if (outcome.kind === 'reply') return { kind: 'answer', value: outcome.value };
-    const isUnknown = outcome.kind === 'error' && outcome.error.kind === ReplicaError_Kind.KIND_INVALID;
-    return { kind: isUnknown ? 'unable' : 'unanswered' };
+    const error = outcome.kind === 'error' ? outcome.error.kind : undefined;
+    if (error === ReplicaError_Kind.KIND_SYNCING) return { kind: 'syncing' };
+    return { kind: error === ReplicaError_Kind.KIND_INVALID ? 'unable' : 'unanswered' };
   }
   try {
     return { kind: 'answer', value: await serveFollower(deps, call) };

@@ -31,6 +31,8 @@ export interface RoundStart {
 export interface RoundEnd {
   /** A node whose release doesn't support watches. */
   readonly unable?: NodeId;
+  /** A node whose store started empty. */
+  readonly syncing?: NodeId;
   /** A position that the log no longer covers. */
   readonly lost?: LogPlace;
 }
@@ -267,6 +269,7 @@ export class WatchRound {
         // because the replicas may have different partitions in common.
         else return plans.renewed(plan) === plan ? value : { ...value, others: [] };
       } else if (response.kind === 'unable') this.end({ unable: node });
+      else if (response.kind === 'syncing') this.end({ syncing: node });
       else {
         const nowMs = env.clock.monotonicMs();
         if (isUp(node)) reachedMs = nowMs;

@@ -95,6 +95,18 @@ test('a resumed watch fails over without a gap if a followed replica has lost it
   await leave();
 });
 
+test('skips replicas whose stores started empty, and waits if there are no others', async () => {
+  const syncing = new Set(['n1', 'n2']);
+  const { env, told, leave } = watching({ homes: [['n1', 'n2']], response: () => undefined, syncing }, false);
+  await passUntil(env, () => env.clock.monotonicMs() > 3_000);
+  expect(told).toEqual([]);
+  syncing.delete('n2');
+  await passUntil(env, () => told.some(({ isSynced }) => isSynced));
+  expect(told.at(-1)?.point.places).toMatchObject([{ node: 'n2' }]);
+  expect(told.some(({ isGap }) => isGap)).toBe(false);
+  await leave();
+});
+
 test('leaves nothing running if the client disconnects on the first message', async () => {
   const left = Promise.withResolvers<void>();
   const { env, run, leave } = watching(

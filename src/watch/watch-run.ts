@@ -24,9 +24,12 @@ export async function runWatch(
   const { signal } = watcher;
   const gone = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()));
   const unable = new Set<NodeId>();
+  /** The nodes to skip for now, because an empty store can take hours to sync. */
+  const syncing = new Set<NodeId>();
   /** For each node, the latest position that the node has reported as no longer available in its log. */
   const lost = new Map<NodeId, LogPlace>();
-  const canFollow = (node: NodeId): boolean => dependencies.isUp(node) && !unable.has(node);
+  const canFollow = (node: NodeId): boolean =>
+    dependencies.isUp(node) && !unable.has(node) && !syncing.has(node);
   const canResume = (place: LogPlace): boolean => {
     const known = lost.get(place.node);
     return canFollow(place.node) && (known === undefined || isLater(place, known));
@@ -44,11 +47,17 @@ export async function runWatch(
     }
     point = moved?.point;
     const plan = moved?.plan ?? plans.choose(canFollow);
+    if (plan === undefined && syncing.size > 0) {
+      syncing.clear();
+      continue;
+    }
     if (plan === undefined) throw new OperationError({ kind: 'not-enough-replicas', required: 1, alive: 0 });
     const round = new WatchRound({ ...dependencies, plans }, request, watcher, { plan, point, isGap });
     try {
       const ended = await Promise.race([round.run(), gone]);
       if (ended?.unable !== undefined) unable.add(ended.unable);
+      if (ended?.syncing === undefined) syncing.clear();
+      else syncing.add(ended.syncing);
       if (ended?.lost !== undefined) lost.set(ended.lost.node, ended.lost);
     } finally {
       round.end({});

@@ -32,6 +32,8 @@ export type ReplicaResponse =
   | { readonly kind: 'answer'; readonly value: FollowedChanges }
   /** There was no usable response. The request can be retried. */
   | { readonly kind: 'unanswered' }
+  /** The node's store started empty, and serves no reads of the bucket yet. */
+  | { readonly kind: 'syncing' }
   /** The node runs an earlier release that doesn't support watches. */
   | { readonly kind: 'unable' };
 

@@ -77,7 +77,7 @@ export function wireWatches(
     ...shared,
     ask: (node, query) =>
       node === shared.self && replica.emptyStore.rejectsKey(query.from)
-        ? Promise.resolve({ kind: 'unanswered' })
+        ? Promise.resolve({ kind: 'syncing' })
         : askReplica(follow, node, query),
     onGap: () => metrics.watchGaps.add(),
   };

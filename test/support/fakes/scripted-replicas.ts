@@ -14,6 +14,8 @@ export interface ReplicasScript {
   readonly homes: readonly (readonly string[])[];
   /** Returns `undefined` if the replica has nothing to report yet. Logs start and sync automatically. */
   readonly response: (node: string, query: FollowChanges) => Partial<FollowedChanges> | undefined;
+  /** The replicas whose stores started empty. */
+  readonly syncing?: ReadonlySet<string>;
 }
 
 const reported: FollowedChanges = {
@@ -32,7 +34,7 @@ const reported: FollowedChanges = {
 /** The client watches through `n1`. */
 export function scriptedReplicas(
   env: FakeEnv,
-  { homes: replicas, response }: ReplicasScript,
+  { homes: replicas, response, syncing }: ReplicasScript,
 ): WatchDependencies {
   const placement = {
     homes: (partition: number): readonly NodeId[] => (replicas[partition] ?? []).map(nodeId),
@@ -53,6 +55,7 @@ export function scriptedReplicas(
     isUp: () => true,
     ask: async (node, query) => {
       await new Promise(setImmediate);
+      if (syncing?.has(node) === true) return { kind: 'syncing' };
       const isQuick = query.step === Step.STEP_BEGIN || query.step === Step.STEP_SETTLE;
       const value = response(node, query) ?? (isQuick ? {} : undefined);
       return value === undefined
