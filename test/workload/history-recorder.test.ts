@@ -141,6 +141,7 @@ test('records the values, deletions and expiry times of a read', () => {
     answered: 2,
     agreed: 1,
     repaired: true,
+    mapNumber: 1,
     coordinator: 'n1',
   });
 });
