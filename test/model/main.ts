@@ -155,7 +155,7 @@ function help(): string {
   return `Executes random runs of a model until one violates a guarantee.
 
 npm run model -- [flags]
-  --model NAME  record (default), history, growing, consensus or watch
+  --model NAME  record (default), history, growing, consensus, regions or watch
   --runs N      the number of runs
   --seed N      the seed of the first run (default 1)
   --jobs N      the number of cores to use (default 2)

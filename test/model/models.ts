@@ -6,6 +6,8 @@ import { runHistoryModel } from './history-model.ts';
 import { type HistoryRules, plantedBugs as historyBugs, realRules as historyRules } from './history-rules.ts';
 import { runRecordModel } from './record-model.ts';
 import { plantedBugs, type RecordRules, realRules } from './record-rules.ts';
+import { type RegionsBug, regionsBugs } from './regions/regions-bugs.ts';
+import { runRegionsModel } from './regions/regions-model.ts';
 import { type WatchBug, watchBugs } from './watch/watch-bugs.ts';
 import { runWatchModel } from './watch/watch-model.ts';
 
@@ -56,6 +58,12 @@ export const models: Readonly<Record<string, Model>> = {
       if (violation !== undefined) trace?.(violation);
       return violation;
     },
+  },
+  regions: {
+    about: 'one key in three regions, with relays, hints, tombstones, the lag and the barrier',
+    runs: 20_000,
+    bugs: Object.keys(regionsBugs),
+    play: (seed, bug, trace) => runRegionsModel(seed, bug as RegionsBug | undefined, trace).violation,
   },
   watch: {
     about: 'watches on a few partitions, using the real watch logic',
