@@ -21,7 +21,7 @@ export interface ClusterMap {
 export interface Hint {
   readonly target: Node;
   readonly record: HeldRecord;
-  /** `counted` stands in for a replica in a sloppy quorum. `only-copy` holds a write that no replica coordinated. */
+  /** `counted` counts toward a sloppy quorum. `only-copy` holds a write that no replica coordinated. */
   readonly kind: 'uncounted' | 'counted' | 'only-copy';
   /** The time of creation, which serves as the target's watermark. */
   readonly mark: number;

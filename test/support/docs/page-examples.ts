@@ -15,8 +15,10 @@ import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
 const withinMs = 60_000;
 
 export interface PageOptions {
-  /** The number of nodes that `kindred dev` starts. */
+  /** The number of nodes that `kindred dev` starts, in each region if there are regions. */
   readonly nodes: number;
+  /** The value of `--regions`. */
+  readonly regions?: string;
   /** The number of nodes at the end of the page. Defaults to `nodes`. */
   readonly nodesMax?: number;
   /** The data directory used in the page. */
@@ -37,6 +39,7 @@ export class PageExamples {
     this.#portBase = portBase;
     this.#data = mkdtempSync(join(tmpdir(), 'kindred-page-'));
     const nodes = ['--nodes', String(page.nodes), '--data', this.#data, '--port-base', String(portBase)];
+    if (page.regions !== undefined) nodes.push('--regions', page.regions);
     this.#cluster = new Conversation(process.execPath, ['src/main.ts', 'dev', '--commands', ...nodes], {
       NO_COLOR: '1',
     });
@@ -114,5 +117,7 @@ export class PageExamples {
 
 /** Allows retries only for read-only commands and for those that are rejected until the nodes detect a failure. */
 function mayBeRepeated({ command }: TranscriptStep): boolean {
-  return /^npx kindred (status|get|divergence|repair|cluster (status|plan|recover))/.test(command);
+  return /^npx kindred (status|get|divergence|repair|region wait|cluster (status|plan|recover))/.test(
+    command,
+  );
 }
