@@ -22,7 +22,7 @@ async function start(
   });
   const layout = new ClusterLayout(config, hash);
   const { identity } = await openDataStore(
-    { env: systemEnv(), openEngine: async () => openMemoryEngine() },
+    { env: systemEnv(), openEngine: async () => openMemoryEngine(), onCommit: () => {} },
     {
       kind: 'memory',
       path: 'data',
