@@ -34,7 +34,10 @@ export type Config = Override<
   }
 >;
 
-export type MemberConfig = Override<Settings['members'][number], { id: NodeId; zone: string }>;
+export type MemberConfig = Override<
+  Settings['members'][number],
+  { id: NodeId; zone: string; region?: string | undefined }
+>;
 export type ListenConfig = WithDefaults<Settings['listen'], 'host'>;
 export type TlsConfig = WithDefaults<Settings['tls'], 'clients' | 'metrics' | 'peers'>;
 /** `jwt` is `undefined` if the node accepts no JSON Web Tokens. */
@@ -61,7 +64,12 @@ export function ownMember(config: Config): MemberConfig {
 /** Returns the settings that all nodes must agree on, as canonical JSON. Peers compare it when they connect. */
 export function canonicalConfiguration(config: Pick<Config, 'buckets' | 'cluster' | 'members'>): string {
   const { buckets, cluster, members } = config;
-  return canonicalJson(asWritten({ buckets, cluster, members }));
+  return canonicalJson(asWritten({ buckets: buckets.map(settingsOf), cluster, members }));
+}
+
+/** Omits the owner class, which a configuration file can't contain. */
+export function settingsOf({ ownerClass: _, ...settings }: Bucket): Omit<Bucket, 'ownerClass'> {
+  return settings;
 }
 
 /** Converts field names to the snake_case of a configuration file. */

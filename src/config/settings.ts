@@ -8,6 +8,7 @@
  */
 
 import * as z from 'zod';
+import { regionNamePattern, regionNameRule } from '../core/layout/regions.ts';
 import { hostProblem } from './host.ts';
 import { budgetBytesMin } from './memory-budget.ts';
 
@@ -42,6 +43,8 @@ const id = () =>
       /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/,
       'must be 1 to 63 of a-z, 0-9 and -, neither first nor last -',
     );
+
+const regionName = () => z.string().regex(regionNamePattern, `must be ${regionNameRule}`);
 
 const host = () =>
   z.string().check(({ value, issues }) => {
@@ -120,6 +123,11 @@ export const settings = z.strictObject({
     /** The HTTP port for `/metrics`, `/healthz` and `/readyz`. */
     http_port: port().default(7600),
     /**
+     * The node's [region](docs/concepts/regions.md), which can never change. Either all members have a region, or none does.
+     * @default none
+     */
+    region: regionName().optional(),
+    /**
      * The node's failure domain, such as a host, a rack or an availability zone. Kindred spreads the replicas of a key across
      * zones. Put nodes that share a machine in the same zone. Otherwise, that machine may hold two replicas of a key.
      * @default the member's ID
@@ -160,6 +168,17 @@ export const settings = z.strictObject({
      * @default the value of `cluster.replication`
      */
     replication: integer(1, 15).optional(),
+    /**
+     * The number of replicas in each region, such as `{ eu: 3, us: 3 }`, up to 15 in total. A region that isn't listed stores none of
+     * the bucket's data.
+     * @default `replication` replicas in the region of the first member
+     */
+    copies: z.record(regionName(), integer(0, 15)).optional(),
+    /**
+     * The region whose replicas normally lead the keys of a linearizable bucket. Requests are fastest in that region.
+     * @default the region with the most copies, or the first by name in a tie
+     */
+    leader_region: regionName().optional(),
     /**
      * The consistency level of reads that don't specify one: `one`, `two`, `three`, `quorum`, `all`, `local-one`, `local-quorum` or
      * `each-quorum`.
@@ -496,7 +515,8 @@ export const settings = z.strictObject({
     queue_bytes_max: integer(mib, 4 * gib).optional(),
     /**
      * The maximum size of a frame sent between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because
-     * merging concurrent writes can push a record past its size limit.
+     * merging concurrent writes can push a record past its size limit. In a cluster with regions, the node automatically raises this
+     * limit and `peers.queue_bytes_max` to fit the largest N.
      */
     frame_bytes_max: integer(mib, 256 * mib).default(40 * mib),
     /** The initial delay before the node reconnects to a peer. The delay doubles after each attempt, with jitter. */
@@ -506,6 +526,21 @@ export const settings = z.strictObject({
      * value must be at least `peers.reconnect_ms`.
      */
     reconnect_ms_max: integer(1, hourMs).default(5000),
+    /**
+     * The peers that this node reaches through a tunnel or a TCP proxy. A route applies to all connections that this node opens to
+     * the peer, including those to a seed in `join`. It doesn't affect other nodes, and TLS still verifies the peer's node name.
+     * @remarks Each route replaces one peer address.
+     */
+    routes: list(1000, {
+      /** The peer's host, exactly as it appears in `members` or `join`. */
+      host: host(),
+      /** The peer's peer port. */
+      peer_port: port().default(7500),
+      /** The host to connect to instead. */
+      via_host: host(),
+      /** The port to connect to instead. */
+      via_port: port(),
+    }),
   }),
 
   /** Nodes exchange heartbeats to detect failures. */
@@ -574,7 +609,7 @@ export const settings = z.strictObject({
     /**
      * The maximum total size of the hints on this node. When the limit is reached, the node rejects writes that need a hint to meet
      * their consistency level. Other writes succeed without a hint, and anti-entropy repairs the replica later. A higher limit
-     * covers longer outages.
+     * covers longer outages. Hints for other regions may use half of the limit.
      */
     bytes_max: integer(0, 1024 * gib).default(gib),
     /**
@@ -643,6 +678,12 @@ export const settings = z.strictObject({
      * reads all of the node's data.
      */
     rebuild_interval_ms: integer(1000, 400 * dayMs).default(7 * dayMs),
+    /**
+     * Whether a node that starts with an empty store rejects reads of multi-region buckets until it has synced with the other
+     * replicas. In a new cluster, this requires every replica to have started. Disable it only to serve reads before then, and enable
+     * it again afterward. Otherwise, a region that loses its disks reports existing keys as absent.
+     */
+    sync_empty_store: z.boolean().default(true),
   }),
 
   /** This setting controls the garbage collection of deleted and expired values. */

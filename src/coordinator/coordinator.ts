@@ -5,10 +5,12 @@
  * The coordinator checks that enough replicas are up before it sends anything. A write that fails later has an unknown outcome.
  */
 
-import { mostResponses } from '../core/coordinator/consistency-level.ts';
-import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
+import { demandOf } from '../core/coordinator/consistency-level.ts';
+import { notEnoughReplicas, OperationError, requireLevel } from '../core/coordinator/failure.ts';
+import { groupBeyond, replaceable } from '../core/coordinator/regional-handoff.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
@@ -27,8 +29,10 @@ import type {
 import { ReadCoordinator, type ReadCoordinatorOptions } from './read-coordinator.ts';
 import { ReadRepair, type ReadRepairDependencies, type ReadRepairOptions } from './read-repair.ts';
 import { type ImportOperation, type ImportResult, importRecord } from './record-import.ts';
+import type { RelaySender } from './relay-sender.ts';
 import {
   type CoordinatingReplica,
+  coordinatorsOf,
   PreferenceLists,
   type PreferenceListsDependencies,
 } from './replica-client.ts';
@@ -47,6 +51,7 @@ export interface CoordinatorDependencies
     Omit<PreferenceListsDependencies, 'env'> {
   readonly replica: CoordinatingReplica;
   readonly hints: HintedWrites;
+  readonly relays?: RelaySender | undefined;
 }
 
 type Parts = CoordinatorDependencies & ReplicatedWriteDependencies;
@@ -113,46 +118,61 @@ export class Coordinator implements Coordination {
   /** Throws OperationError. This method isn't async because it is on the hot path of every put. */
   #write(operation: WriteOperation): Promise<WriteResult | MisplacedWrite> {
     const plan = this.#plan(operation, 'new');
-    if (!plan.placed.coordinatingReplicas.includes(this.#deps.self)) return this.#passOn(operation, plan);
+    if (!coordinatorsOf(plan.placed, operation.strength).includes(this.#deps.self))
+      return this.#passOn(operation, plan);
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
       : new ReplicatedWrite(this.#partsFor(operation), operation, plan).run();
   }
 
   /** Forwards the write to a coordinating replica. If none accepts it, falls back to hints if the write allows that. */
-  async #passOn(
-    operation: WriteOperation,
-    { placed, groups, fallbacks, mayActAsFallback }: WritePlan,
-  ): Promise<WriteResult | MisplacedWrite> {
+  async #passOn(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
+    const { placed, groups } = plan;
     const parts = this.#partsFor(operation);
-    const required = mostResponses(groups);
-    const replicasUp = this.#deps.lists.up(placed.coordinatingReplicas);
-    if (replicasUp.length > 0) {
-      const forwarded = await forwardWrite(operation, replicasUp, { required, placed }, parts);
-      if (forwarded.kind === 'forwarded') return forwarded;
-      if (forwarded.failures.some(({ reason }) => reason === 'wrong-layout'))
-        return { kind: 'misplaced', placed };
-      if (!mayActAsFallback || 1 + fallbacks.length < required)
-        throw notForwarded(forwarded.failures, required);
-    }
-    return new HintsOnlyWrite(parts, operation, { placed, fallbacks, required }).run();
+    const demand = demandOf(groups);
+    const replicasUp = this.#deps.lists.up(coordinatorsOf(placed, operation.strength));
+    const forwarded =
+      replicasUp.length > 0
+        ? await forwardWrite(operation, replicasUp, { demand, placed }, parts)
+        : undefined;
+    if (forwarded?.kind === 'forwarded') return forwarded;
+    const failures = forwarded?.failures ?? [];
+    if (failures.some(({ reason }) => reason === 'wrong-layout')) return { kind: 'misplaced', placed };
+    // Hints on this node and its fallback nodes count only for the replicas in this region.
+    const isNear = (node: NodeId): boolean => placed.regionOf?.(node) === placed.region;
+    const [targets, fallbacks] = [placed.homes.filter(isNear), plan.fallbacks.filter(isNear)];
+    // Without regions, `#plan` has already counted the nodes that can store hints if no replica is up.
+    const isCounted = forwarded === undefined && placed.regionOf === undefined;
+    if (!isCounted && (!plan.mayActAsFallback || 1 + fallbacks.length < demand.responses))
+      throw notForwarded(failures, demand);
+    return new HintsOnlyWrite(parts, operation, { placed, targets, fallbacks, demand }).run();
   }
 
   /** Plans a write. For a new write, throws OperationError if too few nodes are up. A write in progress skips that check. */
   #plan({ bucket, recordKey, strength, handoff }: WriteOperation, state: 'new' | 'begun'): WritePlan {
     const { self, lists } = this.#deps;
     const placed = lists.place(bucket.name, recordKey);
-    const { homes: replicas } = placed;
-    const { groups, hintCounts } = requireLevel(strength, placed.owners, 'write');
+    const { homes: replicas, region, regionOf } = placed;
+    const { groups, hintCounts } = requireLevel(strength, placed, 'write');
     const isCoordinatingReplica = placed.coordinatingReplicas.includes(self);
-    const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, bucket.replication) : none;
-    const mayActAsFallback = (hintCounts || handoff === 'sloppy') && !isCoordinatingReplica;
+    const fallbacks = handoff === 'sloppy' ? lists.fallbacks(placed, stableClassOf(bucket)) : none;
+    const mayActAsFallback =
+      (hintCounts || handoff === 'sloppy') &&
+      !isCoordinatingReplica &&
+      (regionOf === undefined || groupBeyond(groups, region, regionOf) === undefined);
     const others = fallbacks.length + (mayActAsFallback ? 1 : 0);
     const replicasUp = lists.countUp(replicas);
-    for (const { nodes, responses } of groups) {
-      const alive = (nodes === replicas ? replicasUp : lists.countUp(nodes)) + others;
-      if (alive < responses && state === 'new')
-        throw new OperationError({ kind: 'not-enough-replicas', required: responses, alive });
+    for (const group of groups) {
+      const { nodes, responses } = group;
+      let alive = nodes === replicas ? replicasUp : lists.countUp(nodes);
+      if (regionOf === undefined || others === 0) alive += others;
+      else
+        alive += replaceable(
+          lists.down(nodes),
+          mayActAsFallback ? [self, ...fallbacks] : fallbacks,
+          regionOf,
+        );
+      if (alive < responses && state === 'new') throw notEnoughReplicas(group, alive);
     }
     return { placed, groups, fallbacks, alive: replicasUp + others, mayActAsFallback };
   }

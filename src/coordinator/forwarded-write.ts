@@ -1,6 +1,14 @@
 /** Forwards a write from a node that is not a replica of the key. At most one replica processes it and creates the version. */
 
-import { invalid, OperationError, type ReplicaFailure, unmetLevel } from '../core/coordinator/failure.ts';
+import type { Demand } from '../core/coordinator/consistency-level.ts';
+import {
+  invalid,
+  notEnoughReplicas,
+  OperationError,
+  type ReplicaFailure,
+  shortfallOf,
+  unmetLevel,
+} from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts, ForwardResponse, Placed } from './replica-client.ts';
@@ -17,9 +25,9 @@ const overloadedMs = 100;
 
 /** Tries the nodes in `alive` in order, moving on only if a node definitely did not process the write. */
 export async function forwardWrite(
-  { encodeForwarded, forwardedUnder, deadlineMs }: WriteOperation,
+  { encodeForwarded, forwardedUnder, deadlineMs, strength }: WriteOperation,
   alive: readonly NodeId[],
-  { required, placed: { layoutVersion } }: { readonly required: number; readonly placed: Placed },
+  { demand, placed: { layoutVersion } }: { readonly demand: Demand; readonly placed: Placed },
   { clientOf, env }: Pick<CoordinatorParts, 'clientOf' | 'env'>,
 ): Promise<
   | Extract<WriteResult, { readonly kind: 'forwarded' }>
@@ -39,22 +47,22 @@ export async function forwardWrite(
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, leftMs * 0.95);
     const response = await new Promise<ForwardResponse>((resolve) =>
-      clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion),
+      clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion, strength.region),
     );
     if (response.kind === 'result') return { kind: 'forwarded', result: response.bytes };
     failures.push({ node, reason: response.reason });
     if (!didNothing.has(response.reason)) {
-      throw unmetLevel({ outcome: 'unknown', required, alive: alive.length, answered: 0, failures });
+      throw unmetLevel({ outcome: 'unknown', ...shortfallOf(demand, 0), alive: alive.length, failures });
     }
   }
   return { kind: 'not-forwarded', failures };
 }
 
 /** Returns the error for a write that no replica processed, because each one either rejected it or never received it. */
-export function notForwarded(failures: readonly ReplicaFailure[], required: number): OperationError {
+export function notForwarded(failures: readonly ReplicaFailure[], demand: Demand): OperationError {
   if (failures.some((failure) => failure.reason === 'overloaded')) {
     const problem = 'the replicas of the key are overloaded';
     return new OperationError({ kind: 'overloaded', retryAfterMs: overloadedMs, problem });
   }
-  return new OperationError({ kind: 'not-enough-replicas', required, alive: 0 });
+  return notEnoughReplicas(demand, 0);
 }

@@ -1,7 +1,7 @@
 /**
  * Merges an exported record into the key's replicas. This doesn't create a new version, so any node can do it.
  *
- * The import first reads the key at QUORUM, because the result depends on what was written since the export
+ * The import first reads the key from a quorum, because the result depends on what was written since the export
  * (core/export/merge-imported.ts). It then sends the merged record to all replicas, and stores hints for those that miss it.
  * Retrying is always safe.
  */
@@ -11,6 +11,7 @@ import { exceedsBounds } from '../core/causality/coordinated-write.ts';
 import type { VersionedRecord } from '../core/causality/record.ts';
 import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
+import { quorumLevelOf } from '../core/coordinator/consistency-level.ts';
 import {
   invalid,
   OperationError,
@@ -26,8 +27,9 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
-import type { CoordinatorParts, MergeResponse, Placed } from './replica-client.ts';
-import { hintable, type LeftHints } from './replicated-write.ts';
+import type { RelaySender } from './relay-sender.ts';
+import { type CoordinatorParts, hintable, type MergeResponse, type Placed } from './replica-client.ts';
+import type { LeftHints } from './replicated-write.ts';
 
 export interface ImportOperation {
   readonly bucket: Bucket;
@@ -46,6 +48,7 @@ export type ImportResult = 'merged' | 'contained';
 export interface RecordImportDependencies extends CoordinatorParts {
   readonly hints: Pick<LeftHints, 'missed'>;
   readonly repairs: Pick<ReadRepair, 'later'>;
+  readonly relays?: RelaySender | undefined;
   readonly read: (operation: ReadOperation) => Promise<ReadResult>;
 }
 
@@ -59,7 +62,9 @@ export async function importRecord(
   let hasSent = false;
   try {
     for (;;) {
-      const strength = { kind: 'level', level: 'quorum' } as const;
+      // If the replicas have the record already, this read is what makes it as visible as a write at the bucket's level.
+      const { region } = lists.place(bucket.name, recordKey);
+      const strength = quorumLevelOf({ kind: 'level', level: bucket.writeLevel, region });
       const reading = { bucket, recordKey, strength, fallback: [], minContext: undefined, deadlineMs };
       const { record: held } = await dependencies.read(reading);
       const merged = mergeWith(held, operation);
@@ -118,12 +123,13 @@ function mergeWith(
 
 /** Sends the record to all replicas. Resolves once the bucket's write level is met. */
 function replicate(
-  { env, clientOf, lists, hints, repairs }: RecordImportDependencies,
+  { env, clientOf, lists, hints, repairs, relays }: RecordImportDependencies,
   { bucket, recordKey, deadlineMs }: ImportOperation,
-  { homes: replicas, owners, learners, layoutVersion }: Placed,
+  placed: Placed,
   bytes: Uint8Array,
 ): Promise<'stored' | 'misplaced'> {
-  const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, owners, 'write', 'bucket');
+  const { homes: replicas, learners, layoutVersion } = placed;
+  const { groups } = requireLevel({ kind: 'level', level: bucket.writeLevel }, placed, 'write', 'bucket');
   const up = lists.up(replicas);
   const isUp = (node: NodeId): boolean => up.includes(node);
   const lacking = tooFewUp(groups, isUp);
@@ -135,15 +141,17 @@ function replicate(
   const sync = bucket.durability !== 'buffered';
   const core = new WriteCore({ homes: replicas, groups, syncedOnly: sync });
   return new Promise((resolve, reject) => {
+    const missed = (replica: NodeId): void => hints.missed(replica, { recordKey, bucket }, bytes, sync);
     const responded = (replica: NodeId, response: MergeResponse): void => {
       if (response.kind === 'merged') core.acknowledged(replica, response.synced);
       else {
         const { reason } = response;
         if (reason === 'wrong-layout') resolve('misplaced');
         if (reason === 'record-damaged') repairs.later(bucket, recordKey);
-        if (hintable.has(reason)) hints.missed(replica, { recordKey, bucket }, bytes, sync);
+        if (hintable.has(reason)) missed(replica);
         core.failed(replica, reason);
       }
+      remote?.advance();
       const step = core.step();
       if (step.kind === 'done') resolve('stored');
       else if (step.kind === 'unmet') {
@@ -152,7 +160,10 @@ function replicate(
       }
     };
     const options = { origin: 'write', sync } as const;
-    for (const replica of replicas)
+    const outgoing = { placed, groups, core, recordKey, bytes, sync, timeoutMs: leftMs, deadlineMs };
+    const remote = relays?.prepare({ ...outgoing, span: undefined, responded, missed });
+    const isDirect = (node: NodeId): boolean => remote?.covers(node) !== true;
+    for (const replica of replicas.filter(isDirect))
       clientOf(replica).merge(
         recordKey,
         bytes,
@@ -162,7 +173,8 @@ function replicate(
         layoutVersion,
       );
     // Learners are future replicas. If one misses the record, anti-entropy delivers it during the membership change.
-    for (const node of learners)
+    for (const node of learners.filter(isDirect))
       clientOf(node).merge(recordKey, bytes, { ...options, sync: false }, leftMs, () => {}, layoutVersion);
+    remote?.start();
   });
 }

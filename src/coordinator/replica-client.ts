@@ -8,12 +8,14 @@ import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
 import { decodeRecord } from '../core/causality/record-codec.ts';
-import { OperationError, type ReplicaFailureReason } from '../core/coordinator/failure.ts';
+import type { RegionOf } from '../core/coordinator/consistency-level.ts';
+import { isLocalLevel, localSetOf, type Strength } from '../core/coordinator/consistency-level.ts';
+import { OperationError, type ReplicaFailureReason, type ReplicaSets } from '../core/coordinator/failure.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { CoordinatedWrite, Queued } from '../core/coordinator/write-outcome.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
-import { type OwnerClass, stableOwnerClass } from '../core/layout/owner-class.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { HintOutcome } from '../core/repair/hint.ts';
@@ -39,6 +41,15 @@ export interface FailedCall {
   /** `not-sent`, `overloaded`, `refused`, `outdated` and `wrong-layout` prove that the replica did nothing. */
   readonly reason: ReplicaFailureReason;
 }
+
+/** Failures that a hint can fix. If a replica has a corrupt record or rejected the write, it needs a repair instead. */
+export const hintable: ReadonlySet<ReplicaFailureReason> = new Set<ReplicaFailureReason>([
+  'not-sent',
+  'lost',
+  'timed-out',
+  'overloaded',
+  'storage-failed',
+]);
 
 export type ReplicaReadResponse =
   | {
@@ -104,12 +115,13 @@ export interface ReplicaClient {
     done: (response: FindResponse) => void,
     placedBy: number,
   ): void;
-  /** Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded `OperationResult`. */
+  /** Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded `OperationResult`. `region` is that of `Strength`. */
   forward(
     operation: Uint8Array,
     timeoutMs: number,
     done: (response: ForwardResponse) => void,
     placedBy: number,
+    region?: string,
   ): void;
 }
 
@@ -171,7 +183,7 @@ export interface PeerHealth {
 export interface PlacingLayout
   extends Pick<
     ClusterLayout,
-    'version' | 'serving' | 'partitions' | 'ownerClassOf' | 'ownersOf' | 'reached'
+    'version' | 'serving' | 'partitions' | 'ownerClassOf' | 'ownersOf' | 'reached' | 'region' | 'regionOf'
   > {
   readonly placementFor: (ownerClass: OwnerClass) => Pick<Placement, 'preferenceList'>;
 }
@@ -206,16 +218,28 @@ export interface PreferenceListsDependencies {
 }
 
 /** The placement of a key. */
-export interface Placed {
+export interface Placed extends ReplicaSets {
   readonly partition: PartitionId;
-  /** See `PartitionOwners` for this field and the next three. */
+  /** See `PartitionOwners` for this field and the next two. */
   readonly homes: readonly NodeId[];
-  /** The replica sets. The consistency level must be met in each set. */
-  readonly owners: readonly (readonly NodeId[])[];
   readonly coordinatingReplicas: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** The version of the cluster map that this placement is based on. */
   readonly layoutVersion: number;
+}
+
+/** Returns the replicas that may coordinate a write. At a local level, they come from the local set of the request's region. */
+export function coordinatorsOf(
+  { coordinatingReplicas, regionOf, region }: Placed,
+  strength: Strength,
+): readonly NodeId[] {
+  if (regionOf === undefined || !isLocalLevel(strength)) return coordinatingReplicas;
+  return localSetOf(coordinatingReplicas, strength.region ?? region, regionOf);
+}
+
+/** Counts the nodes that are in the same region as `node`. */
+function inRegionOf(node: NodeId, nodes: readonly NodeId[], regionOf: RegionOf): number {
+  return nodes.filter((each) => regionOf(each) === regionOf(node)).length;
 }
 
 export class PreferenceLists {
@@ -232,7 +256,9 @@ export class PreferenceLists {
     if (ownerClass === undefined) throw new OperationError({ kind: 'bucket-unknown', bucket });
     const partition = partitionOf(tokenOf(hash64, recordKey), layout.partitions);
     const { homes, groups: owners, coordinatingReplicas, learners } = layout.ownersOf(ownerClass, partition);
-    return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion: layout.version };
+    const { region, version: layoutVersion } = layout;
+    const regionOf = region === undefined ? undefined : layout.regionOf;
+    return { partition, homes, owners, coordinatingReplicas, learners, layoutVersion, region, regionOf };
   }
 
   hasBucket(name: string): boolean {
@@ -275,14 +301,19 @@ export class PreferenceLists {
 
   /**
    * Returns the available nodes that follow the replicas in the preference list, excluding this node. The result has up to twice as
-   * many nodes as there are replicas, because some nodes may be unable to store a hint.
+   * many nodes as there are replicas in each region, because some nodes may be unable to store a hint.
    */
-  fallbacks({ partition, homes: replicas }: Placed, replication: number): readonly NodeId[] {
+  fallbacks({ partition, homes: replicas, regionOf }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
     const { self, health, layout } = this.#deps;
     const nodes: NodeId[] = [];
-    for (const node of layout.placementFor(stableOwnerClass(replication)).preferenceList(partition)) {
+    for (const node of layout.placementFor(ownerClass).preferenceList(partition)) {
       if (nodes.length === 2 * replicas.length) break;
-      if (node !== self && !replicas.includes(node) && health.isUp(node)) nodes.push(node);
+      if (node === self || replicas.includes(node) || !health.isUp(node)) continue;
+      if (
+        regionOf === undefined ||
+        inRegionOf(node, nodes, regionOf) < 2 * inRegionOf(node, replicas, regionOf)
+      )
+        nodes.push(node);
     }
     return nodes;
   }

@@ -107,6 +107,7 @@ function ownStatusOf(failure: Failure, attempt: Attempt): ItemStatus {
         ? attempt.encodeContext(failure.record)
         : noBytes,
     field: fieldOf(failure),
+    region: 'region' in failure ? failure.region : undefined,
   };
   return { code: reported.code, message: reported.message, detail };
 }
@@ -128,6 +129,7 @@ const replicaReasons: Readonly<Record<ReplicaFailureReason, ErrorReason>> = {
   'not-synced': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   refused: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   outdated: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
+  syncing: ErrorReason.ERROR_REASON_REPLICA_FAILURE,
   'wrong-layout': ErrorReason.ERROR_REASON_REPLICA_FAILURE,
 };
 

@@ -8,6 +8,7 @@
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import { invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
+import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { expires, mayHaveExpired } from '../core/linearizable/expiry.ts';
 import type { Asking, ReportedCorruption } from '../core/linearizable/key-agreement.ts';
@@ -32,6 +33,7 @@ import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
+import { findDetour } from './detours.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
@@ -105,7 +107,7 @@ export class KeyCoordinator implements KeyOperations {
   execute(operation: KeyOperation): Promise<KeyResult> {
     const { passedOn, request } = operation;
     if (passedOn !== undefined && !passedOn.relay) {
-      const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+      const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
       return this.#leadHere(operation, key, passedOn.replaces).then(resultOfLeader);
     }
     return request.change === undefined ? this.#executeRead(operation) : this.#findLeader(operation);
@@ -114,7 +116,7 @@ export class KeyCoordinator implements KeyOperations {
   async #executeRead(operation: KeyOperation): Promise<KeyResult> {
     if (operation.isRepaired === true) {
       const { recordKey, bucket, deadlineMs } = operation;
-      await this.tend(recordKey, bucket.replication, repairRecord, undefined, deadlineMs);
+      await this.tend(recordKey, stableClassOf(bucket), repairRecord, undefined, deadlineMs);
     }
     if (operation.isLeaderNeeded !== true) {
       const result = await this.#read(operation);
@@ -129,13 +131,14 @@ export class KeyCoordinator implements KeyOperations {
    */
   async tend(
     recordKey: Uint8Array,
-    replication: number,
+    ownerClass: OwnerClass,
     begin: typeof repairRecord,
     corruption: ReportedCorruption | undefined,
     deadlineMs: number,
   ): Promise<void> {
-    const key = this.keyOf(recordKey, replication);
-    const route = this.#routes.to(key);
+    const key = this.keyOf(recordKey, ownerClass);
+    let route = this.#routes.to(key);
+    if (route?.isCutOff === true) route = await this.#detour(key);
     if (route === undefined || route.relay) return;
     if (route.node !== this.#deps.self) {
       const call = { damagedStore: corruption?.owner ?? 0, damage: corruption?.damage ?? 0 };
@@ -161,13 +164,27 @@ export class KeyCoordinator implements KeyOperations {
     return undefined;
   }
 
-  keyOf(recordKey: Uint8Array, replication: number): AskedKey {
+  /** Returns the replica in the leader region that this node would send the key's operations to, if there is one. */
+  relayTargetOf(key: AskedKey): NodeId | undefined {
+    const route = this.#routes.to(key);
+    return route?.relay === false && this.#deps.regions.isInLeaderRegion(route.node, key)
+      ? route.node
+      : undefined;
+  }
+
+  /** Returns a route through a third region if there is one, and otherwise the usual route. */
+  async #detour(key: AskedKey): Promise<LeaderRoute | undefined> {
+    const via = await findDetour(this.#deps, key);
+    return via === undefined ? this.#routes.to(key) : this.#routes.detour(key, via);
+  }
+
+  keyOf(recordKey: Uint8Array, ownerClass: OwnerClass): AskedKey {
     const { hash64, partitions } = this.#deps;
-    return { recordKey, replication, partition: partitionOf(tokenOf(hash64, recordKey), partitions) };
+    return { recordKey, ownerClass, partition: partitionOf(tokenOf(hash64, recordKey), partitions) };
   }
 
   async #read(operation: KeyOperation): Promise<KeyResult | undefined> {
-    const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+    const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
     const read = await readQuorum(this.#deps, key, operation.seenRevision, operation.span);
     if (read === undefined) return undefined;
     // Skip the expiry check for reads that only look up a request ID. Their caller has already contacted the leader.
@@ -192,7 +209,7 @@ export class KeyCoordinator implements KeyOperations {
     const { env, self, owners } = this.#deps;
     const { deadlineMs, passedOn, request } = operation;
     if (!owners.areNamed) await this.#nextMap(deadlineMs);
-    const key = this.keyOf(operation.recordKey, operation.bucket.replication);
+    const key = this.keyOf(operation.recordKey, stableClassOf(operation.bucket));
     let backoff: Backoff | undefined;
     for (let attempt = 0; ; attempt++) {
       if (attempt > 0) {
@@ -201,7 +218,8 @@ export class KeyCoordinator implements KeyOperations {
       }
       this.#requireMajority(key);
       if (env.clock.monotonicMs() >= deadlineMs) throw this.#tooLate(operation);
-      const route = this.#routes.to(key);
+      let route = this.#routes.to(key);
+      if (route?.isCutOff === true && passedOn === undefined) route = await this.#detour(key);
       if (route === undefined) continue;
       if (route.relay && passedOn !== undefined) {
         // Forwarding the operation again could create a loop.
@@ -303,19 +321,22 @@ export class KeyCoordinator implements KeyOperations {
     deadlineMs: number,
     span?: Span,
   ): Promise<Led<Uint8Array>> {
-    const { env, peers, layout } = this.#deps;
+    const { env, peers, layout, regions } = this.#deps;
     const { node } = route;
     const sentMs = env.clock.monotonicMs();
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, (deadlineMs - sentMs) * 0.95);
+    const allowanceMs = regions.allowanceMs(key);
+    // A request may take four round trips: to the leader, and then for an election, a read and a write.
+    const isShort = timeoutMs < shortDeadlineMs + 2 * allowanceMs;
     return new Promise((resolve) => {
       const passed: PassedOperation = { key, route, sentMs };
-      this.#silences.add(passed, sentMs + silentMsMax);
+      this.#silences.add(passed, sentMs + silentMsMax + allowanceMs);
       const responded = (outcome: CallOutcome): void => {
-        const isExcused = timeoutMs < shortDeadlineMs || (this.#respondedMs.get(node) ?? 0) > sentMs;
+        const isExcused = isShort || (this.#respondedMs.get(node) ?? 0) > sentMs;
         // If the call timed out on a short deadline, leave it in `#silences` so that its timer still fires. Otherwise, a node that
         // makes only short-deadline calls would never detect a dead leader.
-        if (outcome.kind !== 'timed-out' || timeoutMs >= shortDeadlineMs) this.#silences.delete(passed);
+        if (outcome.kind !== 'timed-out' || !isShort) this.#silences.delete(passed);
         const led = ledOf(typedOutcome('leadKey', outcome), isExcused);
         if (outcome.kind === 'reply') this.#respondedMs.set(node, env.clock.monotonicMs());
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
@@ -364,7 +385,7 @@ export class KeyCoordinator implements KeyOperations {
 
   #unknown({ recordKey, bucket, request }: KeyOperation, responded: number): OperationError {
     const { owners, peers } = this.#deps;
-    const replicas = owners.replicasOf(this.keyOf(recordKey, bucket.replication));
+    const replicas = owners.replicasOf(this.keyOf(recordKey, stableClassOf(bucket)));
     return new OperationError({
       kind: 'quorum-timeout',
       outcome: 'unknown',

@@ -16,7 +16,7 @@ export interface LeadersDependencies
   extends Omit<PartitionLeadParts, 'onWaiting' | 'clock' | 'timers' | 'waits' | 'queries'> {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   /** Called periodically for an idle key whose newest record may be uncommitted. The leader must rewrite the key. */
-  readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'replication'>) => void;
+  readonly onUnsettled: (key: Pick<AskedKey, 'recordKey' | 'ownerClass'>) => void;
 }
 
 /** How often a leader checks whether it can still reach a majority. */
@@ -52,7 +52,7 @@ export class Leaders implements BackgroundService {
     let lead = this.#partitions.get(place);
     if (lead === undefined) {
       // Copy only these two fields, because `place` may be a larger object that also holds a record key.
-      lead = new PartitionLead(this.#parts, { replication: place.replication, partition: place.partition });
+      lead = new PartitionLead(this.#parts, { ownerClass: place.ownerClass, partition: place.partition });
       this.#partitions.set(place, lead);
       this.#cleanupTimer ??= this.#deps.env.timers.every(cleanupMs, () => {
         this.#settle();
@@ -117,16 +117,19 @@ export class Leaders implements BackgroundService {
   #settle(): void {
     for (const { present, place } of this.#partitions.values())
       for (const name of present?.unsettled() ?? [])
-        this.#deps.onUnsettled({ recordKey: bytesOfName(name), replication: place.replication });
+        this.#deps.onUnsettled({ recordKey: bytesOfName(name), ownerClass: place.ownerClass });
   }
 
   #handBack(): void {
-    const { owners, self, client } = this.#deps;
+    const { owners, self, client, regions } = this.#deps;
     for (const lead of this.#partitions.values()) {
       if (lead.present === undefined) continue;
       const [first] = owners.replicasOf(lead.place);
-      if (first !== undefined && first !== self && client.isResponding(first))
-        void lead.stepDownWhenIdle('handed-back', drainTimeoutMs);
+      // Outside the leader region, hand back to any of its replicas, because the first one may be down for a long time.
+      const hasSuccessor = regions.isInLeaderRegion(self, lead.place)
+        ? first !== undefined && first !== self && client.isResponding(first)
+        : !regions.isCutOff(lead.place);
+      if (hasSuccessor) void lead.stepDownWhenIdle('handed-back', drainTimeoutMs);
     }
   }
 }

@@ -12,6 +12,7 @@ import type { Metrics } from '../observe/metrics.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';
 import { alarmsOf } from './node-alarms.ts';
+import { regionStatusOf } from './region-status.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 const stateNumber = { failed: 0, suspect: 1, up: 2 } as const;
@@ -109,8 +110,11 @@ export function snapshotOf(
       local_health: peers.healthScore,
       cluster_map: layout.version,
       partitions_led: parts.leaders.count,
+      // Tombstones accumulate while another region is unreachable.
+      ...(layout.region !== undefined && { tombstones: parts.tombstones.collection.counters.indexed }),
     },
     alarms: alarmsOf(parts, config, unreadyReason, (node) => viewOfNode(parts, config, node)),
+    regionStatus: regionStatusOf(parts, () => unreadyReason === undefined),
   };
 }
 

@@ -2,8 +2,8 @@
  * The table of all calls between nodes, with their replies, maximum sizes, allowed channels and preconditions. It drives the
  * encoder, the sending side (`peer-link.ts`) and the serving side (`peer-server.ts`).
  *
- * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add an entry here, and add a handler in the `*-calls.ts` file
- * of its service.
+ * To add a call, describe it in `proto/kindred/peer/v1/peer.proto`, add its reply to `call-types.ts` and an entry here, and add a
+ * handler in the `*-calls.ts` file of its service.
  *
  * Frames are written backward, in one pass into one buffer. The generated encoder instead builds each nested message in its own
  * array and copies it into the parent. For a 10 KiB record, that takes four copies, four allocations and a third of the sender's
@@ -11,6 +11,8 @@
  */
 
 import {
+  BarrierProgress,
+  BarrierStep,
   ChangeProgress,
   ComparisonEnded,
   EndComparison,
@@ -25,10 +27,9 @@ import {
   ReadHealth,
   ReadRange,
   ReadTree,
-  type ReplicaCall,
+  RecordRelayed,
   ReplicaError,
   type ReplicaError_Kind,
-  type ReplicaReply,
   ScannedPartition,
   ScanPartition,
   TellMap,
@@ -36,76 +37,18 @@ import {
   TreeHashes,
   VoteOnMap,
 } from '../gen/kindred/peer/v1/peer.ts';
+import type { CallBody, CallName, Message, PeerCall, ReplyBody } from './call-types.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
-export type CallBody = NonNullable<ReplicaCall['call']>;
-export type ReplyBody = NonNullable<ReplicaReply['reply']>;
-/** The name of a call's field in `ReplicaCall`. */
-export type CallName = CallBody['$case'];
-/** The request message of a call. */
-export type CallOf<Name extends CallName> = Extract<CallBody, { readonly $case: Name }>['value'];
-
-/** The name of the reply to each call. */
-interface ReplyNames {
-  read: 'stored';
-  merge: 'merged';
-  forwarded: 'operationResult';
-  find: 'found';
-  keepHint: 'hintKept';
-  readTree: 'treeHashes';
-  listLeaf: 'leafEntries';
-  endComparison: 'comparisonEnded';
-  tellMap: 'toldMap';
-  voteOnMap: 'mapVote';
-  readChange: 'changeProgress';
-  readRange: 'recordRange';
-  askOwner: 'ownerAnswer';
-  leadKey: 'keyLed';
-  scanPartition: 'scannedPartition';
-  followChanges: 'followedChanges';
-  readHealth: 'memberHealth';
-}
-
-/** The calls that every release supports. Don't add new calls to this list. */
-export type OriginalCallName =
-  | 'read'
-  | 'merge'
-  | 'forwarded'
-  | 'find'
-  | 'keepHint'
-  | 'readTree'
-  | 'listLeaf'
-  | 'endComparison';
-
-/** The calls whose handlers may delay a reply until a shared disk batch is written (`PeerResponse`). */
-export type BatchedCallName = 'merge' | 'askOwner' | 'leadKey';
-
-/** The message that a peer returns for a call. */
-export type ReplyTo<Name extends CallName> = Extract<
+export type {
+  BatchedCallName,
+  CallBody,
+  CallName,
+  CallOf,
+  OriginalCallName,
   ReplyBody,
-  { readonly $case: ReplyNames[Name] }
->['value'];
-
-/** The encoder of one message type. */
-interface Message<Value> {
-  /** The field number in the `oneof` of `ReplicaCall` or `ReplicaReply`. */
-  readonly field: number;
-  /** Returns an upper bound on the encoded size. Must be cheap, because queue limits and frame splitting use it. */
-  readonly bytesMax: (value: Value) => number;
-  /** Writes the fields in reverse order. */
-  readonly write: (frame: FrameWriter, value: Value) => void;
-}
-
-interface PeerCall<Name extends CallName> extends Message<CallOf<Name>> {
-  /** The reply on success. */
-  readonly reply: { readonly name: ReplyNames[Name] } & Message<ReplyTo<Name>>;
-  /** True if the call may be sent only on the background channel, because no client waits for it. */
-  readonly background: boolean;
-  /** True if the call has no key, so it's served even when the two nodes have different maps. */
-  readonly unplaced?: true;
-  /** True if only a node that has joined may serve the call, because the handler assigns a dot or stores a watermark. */
-  readonly needsJoined: boolean;
-}
+  ReplyTo,
+} from './call-types.ts';
 
 /** The overhead of the ID, timeout, tags and lengths for one call or reply. */
 export const envelopeBytes = 48;
@@ -119,7 +62,8 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   read: {
     field: 3,
     bytesMax: ({ key }) => key.byteLength,
-    write: (frame, { key, digestOnly }) => {
+    write: (frame, { key, digestOnly, repair }) => {
+      frame.flag(3, repair === true);
       frame.flag(2, digestOnly);
       frame.bytes(1, key);
     },
@@ -159,10 +103,31 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     background: false,
     needsJoined: false,
   },
+  relay: {
+    field: 25,
+    bytesMax: ({ key, record }) => key.byteLength + record.byteLength,
+    write: (frame, { key, record, sync, wanted }) => {
+      frame.number(4, wanted);
+      frame.flag(3, sync);
+      frame.bytes(2, record);
+      frame.bytes(1, key);
+    },
+    reply: {
+      name: 'relayed',
+      field: 25,
+      bytesMax: ({ replicas }) => replicas.reduce((bytes, { node }) => bytes + node.length * 3 + 8, 0),
+      write: encodedBy(RecordRelayed),
+    },
+    background: false,
+    needsJoined: false,
+  },
   forwarded: {
     field: 5,
-    bytesMax: ({ operation }) => operation.byteLength,
-    write: (frame, { operation }) => frame.bytes(1, operation),
+    bytesMax: ({ operation, region }) => operation.byteLength + (region?.length ?? 0) * 3,
+    write: (frame, { operation, region }) => {
+      if (region !== undefined) frame.text(2, region);
+      frame.bytes(1, operation);
+    },
     reply: { name: 'operationResult', field: 4, ...alreadyEncoded },
     background: false,
     needsJoined: true,
@@ -375,10 +340,14 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   },
   followChanges: {
     field: 18,
-    bytesMax: ({ from, to, homes: replicas, after }) =>
+    bytesMax: ({ from, to, homes: replicas, after, region }) =>
       replicas.reduce(
         (bytes, replica) => bytes + replica.length + 4,
-        from.byteLength + to.byteLength + after.byteLength + 64,
+        from.byteLength +
+          to.byteLength +
+          after.byteLength +
+          (region === undefined ? 0 : region.length + 8) +
+          64,
       ),
     write: encodedBy(FollowChanges),
     reply: {
@@ -394,9 +363,22 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     background: false,
     needsJoined: false,
   },
+  barrierStep: {
+    field: 26,
+    bytesMax: ({ without }) => namesBytesMax(without),
+    write: encodedBy(BarrierStep),
+    reply: {
+      name: 'barrierProgress',
+      field: 26,
+      bytesMax: ({ waitsFor, unreachable }) => namesBytesMax([waitsFor, ...unreachable]) + 32,
+      write: encodedBy(BarrierProgress),
+    },
+    background: false,
+    needsJoined: true,
+  },
   readHealth: {
     field: 19,
-    bytesMax: ({ nodeIds }) => nodeIds.reduce((bytes, id) => bytes + id.length * 3 + 4, 0),
+    bytesMax: ({ nodeIds }) => namesBytesMax(nodeIds),
     write: encodedBy(ReadHealth),
     reply: { name: 'memberHealth', field: 19, ...alreadyEncoded },
     background: false,
@@ -404,6 +386,10 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     needsJoined: false,
   },
 };
+
+function namesBytesMax(names: readonly string[]): number {
+  return names.reduce((bytes, name) => bytes + name.length * 3 + 4, 0);
+}
 
 function scannedBytesMax({ records, through, further }: ScannedPartition): number {
   let bytes = through.byteLength + 40;

@@ -4,6 +4,7 @@ import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/coordinator/consistency-level.ts';
 import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
+import { stableClassOf } from '../core/layout/owner-class.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
@@ -78,9 +79,15 @@ function scannedOwners(
     const running = node === layout.self.id ? ownStore : node && peers.background(node).peer?.replicaId;
     return running === store ? node : undefined;
   };
+  const { region } = layout;
+  const regionOf = region === undefined ? undefined : layout.regionOf;
   const groups =
     bucket.conflictPolicy === 'linearizable'
-      ? scanQuorums(voters.groupsOf({ replication: bucket.replication, partition }), nodeRunning)
-      : requireLevel(strength, layout.ownersOf(ownerClass, partition).groups, 'read').groups;
+      ? scanQuorums(voters.groupsOf({ ownerClass: stableClassOf(bucket), partition }), nodeRunning)
+      : requireLevel(
+          strength,
+          { owners: layout.ownersOf(ownerClass, partition).groups, regionOf, region },
+          'read',
+        ).groups;
   return { ownerClass, groups, layoutVersion: layout.version };
 }

@@ -1,3 +1,4 @@
+import type { Strength } from '../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ResumePoint } from '../core/watch/resume-point.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
@@ -31,6 +32,8 @@ export type ReplicaResponse =
   | { readonly kind: 'answer'; readonly value: FollowedChanges }
   /** There was no usable response. The request can be retried. */
   | { readonly kind: 'unanswered' }
+  /** The node's store started empty, and serves no reads of the bucket yet. */
+  | { readonly kind: 'syncing' }
   /** The node runs an earlier release that doesn't support watches. */
   | { readonly kind: 'unable' };
 
@@ -48,6 +51,8 @@ export interface WatchRequest {
   readonly keys: WatchedKeys;
   /** True to send all existing keys at the start and after each gap. */
   readonly isCurrentWanted: boolean;
+  /** The quorum level that `isSynced` refers to. Defaults to QUORUM. */
+  readonly strength?: Strength | undefined;
   /** The point to resume from, or `undefined` to start a new watch. */
   readonly resume: ResumePoint | undefined;
 }

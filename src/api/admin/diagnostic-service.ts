@@ -8,7 +8,7 @@ import { dotText, type VectorClock } from '../../core/causality/clocks.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { grouped, invalid, OperationError } from '../../core/coordinator/failure.ts';
 import type { NodeId } from '../../core/identity.ts';
-import { stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import type { HotName, HotSpots } from '../../core/traffic/hot-spots.ts';
@@ -25,6 +25,7 @@ import {
   type MeasureDivergenceResponse,
   type ReplicaView as WireView,
 } from '../../gen/kindred/v1/diagnostic.ts';
+import type { RegionStatus } from '../../gen/kindred/v1/topology.ts';
 import { type ItemStatus, Value, type Version as WireVersion } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import { type Call, type Service, service } from '../../grpc-server/service.ts';
@@ -39,6 +40,8 @@ import { nodeMessage, nodeStateMessage, type TopologyDependencies } from './topo
 export interface NodeSnapshot {
   readonly gauges: Readonly<Record<string, number>>;
   readonly alarms: readonly Alarm[];
+  /** Set only in a cluster with regions. */
+  readonly regionStatus?: RegionStatus | undefined;
 }
 
 export interface DiagnosticDependencies {
@@ -72,7 +75,7 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         const { bucket, recordKey } = namedKey(request.key, topology.buckets, limits);
         const views = await coordination.inspect(recordKey, bucket, call.deadlineMs);
         const nowMicros = env.clock.wallMicros();
-        const placement = topology.placementFor(stableOwnerClass(bucket.replication));
+        const placement = topology.placementFor(stableClassOf(bucket));
         const partition = partitionOf(tokenOf(topology.hash64, recordKey), placement.layout.partitions);
         const merged = mergeViews(views, bucket);
         return {
@@ -112,9 +115,14 @@ export function diagnosticService(dependencies: DiagnosticDependencies, limits: 
         return hotSpotsResponse(hotSpots, request, env.clock.monotonicMs());
       },
       async getNodeStatus() {
-        const { gauges, alarms } = snapshot();
+        const { gauges, alarms, regionStatus } = snapshot();
         const summaries = alarms.map(({ summary }) => summary);
-        return { node: nodeMessage(self, topology, false), gauges: wholeGauges(gauges), alarms: summaries };
+        return {
+          node: nodeMessage(self, topology, false),
+          gauges: wholeGauges(gauges),
+          alarms: summaries,
+          regionStatus,
+        };
       },
       async getClusterHealth(request: GetClusterHealthRequest, call: Call) {
         return await clusterHealth(

@@ -4,7 +4,7 @@ import { onAnything, onKey } from '../../core/access/permission.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { type Layout, type LayoutMember, ringNameOf } from '../../core/layout/layout.ts';
-import { type OwnerClass, stableOwnerClass } from '../../core/layout/owner-class.ts';
+import { defaultClassOf, type OwnerClass, stableClassOf } from '../../core/layout/owner-class.ts';
 import type { Placement } from '../../core/layout/placement.ts';
 import { virtualNodeCount, virtualNodeName } from '../../core/layout/ring.ts';
 import {
@@ -18,8 +18,10 @@ import {
 import { sleep } from '../../env/async.ts';
 import type { Timers } from '../../env/env.ts';
 import {
+  type GetPlacementResponse,
   type Node,
   NodeState,
+  type RegionStatus,
   type Topology,
   TopologyServiceDefinition,
   type WatchTopologyResponse,
@@ -57,6 +59,8 @@ export interface TopologyDependencies {
   readonly hash64: Hash64;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly layout: () => Layout;
+  /** Returns this node's region, or `undefined` if the cluster has no regions. */
+  readonly region?: () => string | undefined;
   readonly placementFor: (ownerClass: OwnerClass) => Placement;
   readonly viewOf: (node: NodeId) => NodeView;
   /** Calls the listener whenever the view of a node may have changed. Returns a function that unsubscribes. */
@@ -78,41 +82,49 @@ export function nodeStateMessage(state: NodeView['state']): NodeState {
   return states[state];
 }
 
-export function topologyService(dependencies: TopologyDependencies, limits: KeyLimits): Service {
+/** `regionStatus` returns `undefined` if the cluster has no regions. */
+export function topologyService(
+  dependencies: TopologyDependencies & { readonly regionStatus?: () => RegionStatus | undefined },
+  limits: KeyLimits,
+): Service {
   const { buckets, hash64, placementFor, viewOf } = dependencies;
   return service(
     TopologyServiceDefinition,
     {
       async getTopology({ includeTokens }) {
-        return { topology: topologyMessage(dependencies, includeTokens) };
+        const regionStatus = dependencies.regionStatus?.();
+        return { topology: topologyMessage(dependencies, includeTokens), regionStatus };
       },
       watchTopology: ({ includeTokens }, call) => watchTopology(dependencies, includeTokens, call),
       async locate({ key }) {
         const { bucket, recordKey } = namedKey(key, buckets, limits);
-        const placement = placementFor(stableOwnerClass(bucket.replication));
+        const placement = placementFor(stableClassOf(bucket));
         const token = tokenOf(hash64, recordKey);
         const partition = partitionOf(token, placement.layout.partitions);
+        const regions = new Map(placement.layout.members.map(({ id, region }) => [id, region]));
+        // A region without copies stores no hints, so its nodes aren't fallback nodes.
+        const mayStore = (node: NodeId): boolean =>
+          bucket.copies === undefined || Object.hasOwn(bucket.copies, regions.get(node) as string);
         return {
           token: tokenText(token),
-          replicas: placement.preferenceList(partition).map((node) => ({
-            nodeId: node,
-            home: placement.isReplica(partition, node),
-            state: states[viewOf(node).state],
-          })),
+          replicas: placement
+            .preferenceList(partition)
+            .filter(mayStore)
+            .map((node) => ({
+              nodeId: node,
+              home: placement.isReplica(partition, node),
+              state: states[viewOf(node).state],
+              region: regions.get(node),
+            })),
           topologyEpoch: dependencies.layout().version,
         };
       },
-      async getPlacement({ bucket }) {
-        const { replication } = namedBucket(bucket, buckets, 'bucket');
-        const placement = placementFor(stableOwnerClass(replication));
-        return {
-          topologyEpoch: dependencies.layout().version,
-          hash: hashName,
-          partitionBits: partitionBits(placement.layout.partitions),
-          replication,
-          nodes: placement.memberIds.map((id) => ({ id, address: dependencies.addressesOf(id).client })),
-          homes: Array.from(placement.replicaIndexes),
-        };
+      async getPlacement({ bucket: name, allRegions }) {
+        const bucket = namedBucket(name, buckets, 'bucket');
+        // A client that routes to a replica in another region would change which replicas the local levels refer to.
+        const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
+        const region = isWhole ? undefined : dependencies.region?.();
+        return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region);
       },
     },
     // Clients need all of these methods to route their requests.
@@ -124,6 +136,30 @@ export function topologyService(dependencies: TopologyDependencies, limits: KeyL
     },
     { watches: ['WatchTopology'] },
   );
+}
+
+/** Returns the placement table. If `region` is set, the table lists only the nodes and replicas in that region. */
+function placementMessage(
+  { layout, addressesOf }: TopologyDependencies,
+  placement: Placement,
+  region: string | undefined,
+): GetPlacementResponse {
+  const { members, partitions } = placement.layout;
+  const regions = new Map(members.map((member) => [member.id, member.region]));
+  const listed = placement.memberIds.filter((id) => region === undefined || regions.get(id) === region);
+  const indexes = placement.memberIds.map((id) => listed.indexOf(id));
+  const homes = Array.from(placement.replicaIndexes, (index) => indexes[index] as number).filter(
+    (index) => index >= 0,
+  );
+  return {
+    topologyEpoch: layout().version,
+    // An empty hash turns off direct routing in every client library.
+    hash: homes.length === 0 ? '' : hashName,
+    partitionBits: partitionBits(partitions),
+    replication: homes.length / partitions,
+    nodes: listed.map((id) => ({ id, address: addressesOf(id).client, region: regions.get(id) })),
+    homes,
+  };
 }
 
 /** Topology changes within this interval are batched, because when a host dies, its nodes are marked down in quick succession. */
@@ -154,8 +190,9 @@ async function watchTopology(
       changed = false;
       const topology = topologyMessage(dependencies, includeTokens);
       // Compare without phi and the heartbeat age, because they change constantly.
-      const now = topology.nodes.map(({ id, address, peerAddress, state, incarnation, version }) =>
-        [id, address, peerAddress, state, incarnation, version].join(' '),
+      const now = topology.nodes.map(
+        ({ id, address, peerAddress, datacenter, state, incarnation, version }) =>
+          [id, address, peerAddress, datacenter, state, incarnation, version].join(' '),
       );
       if (now.join() === shown) continue;
       shown = now.join();
@@ -187,11 +224,13 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
   return {
     id,
     address: addresses.client,
-    datacenter: '',
+    datacenter: member.region ?? '',
     zone: member.zone,
     state: states[view.state],
     tokens: includeTokens ? tokensOf(member, dependencies.hash64) : [],
-    ownedFraction: dependencies.placementFor(stableOwnerClass(layout.replication)).ownedFraction(id),
+    ownedFraction: dependencies
+      .placementFor(defaultClassOf(layout.replication, dependencies.buckets))
+      .ownedFraction(id),
     clockSkew: view.clockAheadMs === undefined ? undefined : durationOfMs(view.clockAheadMs),
     version: view.softwareVersion ?? '',
     upSince: view.upSinceMicros === undefined ? undefined : timestampOf(view.upSinceMicros),

@@ -3,6 +3,9 @@
  *
  * A level is met within groups of nodes. A key normally has one group, its N replicas. During a membership change it has two, the
  * old and the new replicas, and the level must be met in each. A node that is in both groups counts in both.
+ *
+ * In a cluster with regions, the local levels narrow each replica set to its local set (`localSetOf`), and EACH_QUORUM splits each
+ * set into one group per region.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -21,11 +24,29 @@ export type ConsistencyLevel =
   | 'linearizable';
 
 /** The consistency that a request asks for: either a named level or a number of replicas from 1 to N. */
-export type Strength =
+export type Strength = (
   | { readonly kind: 'level'; readonly level: ConsistencyLevel }
-  | { readonly kind: 'replicas'; readonly count: number };
+  | { readonly kind: 'replicas'; readonly count: number }
+) & {
+  /** The region of the node that the client called, even if the request was forwarded. Absent if the cluster has no regions. */
+  readonly region?: string | undefined;
+};
+
+export function inRegion(strength: Strength, region: string | undefined): Strength {
+  return region === strength.region ? strength : { ...strength, region };
+}
+
+export function isLocalLevel(strength: Strength): boolean {
+  return strength.kind === 'level' && (strength.level === 'local-one' || strength.level === 'local-quorum');
+}
+
+/** Returns true if the level is local and the cluster has regions. */
+export function staysLocal(strength: Strength): boolean {
+  return strength.region !== undefined && isLocalLevel(strength);
+}
 
 export function areSameStrengths(one: Strength, other: Strength): boolean {
+  if (one.region !== other.region) return false;
   if (one.kind === 'level') return other.kind === 'level' && one.level === other.level;
   return other.kind === 'replicas' && one.count === other.count;
 }
@@ -34,6 +55,37 @@ export function areSameStrengths(one: Strength, other: Strength): boolean {
 export interface ResponseGroup {
   readonly nodes: readonly NodeId[];
   readonly responses: number;
+  /** Set if the group consists of the replicas in one region. */
+  readonly region?: string | undefined;
+}
+
+export type Demand = Omit<ResponseGroup, 'nodes'>;
+
+/** Returns a node's region. Functions that take a `RegionOf` get `undefined` instead if the cluster has no regions. */
+export type RegionOf = (node: NodeId) => string | undefined;
+
+/** Returns the replicas in the region, or all of them if the region has none. */
+export function localSetOf(
+  replicas: readonly NodeId[],
+  region: string | undefined,
+  regionOf: RegionOf | undefined,
+): readonly NodeId[] {
+  if (regionOf === undefined) return replicas;
+  const local = replicas.filter((node) => regionOf(node) === region);
+  return local.length > 0 ? local : replicas;
+}
+
+type RegionSet = Omit<ResponseGroup, 'responses'>;
+
+function splitByRegion(replicas: readonly NodeId[], regionOf: RegionOf): readonly RegionSet[] {
+  return [...Map.groupBy(replicas, (node) => regionOf(node))].map(([region, nodes]) => ({ region, nodes }));
+}
+
+/** Returns the parts of one replica set that must each meet the level. */
+function setsOf(strength: Strength, replicas: readonly NodeId[], regionOf: RegionOf): readonly RegionSet[] {
+  if (strength.kind === 'level' && strength.level === 'each-quorum') return splitByRegion(replicas, regionOf);
+  const nodes = isLocalLevel(strength) ? localSetOf(replicas, strength.region, regionOf) : replicas;
+  return [nodes === replicas ? { nodes } : { nodes, region: strength.region }];
 }
 
 export type Requirement =
@@ -68,14 +120,42 @@ export function restoreResponsesOf(n: number): number {
   return Math.min(n - 1, n - quorumOf(n) + 1);
 }
 
-/** Returns the responses needed to replace a corrupt record. Only the sets that contain the corrupt replica have to respond. */
-export function restoreGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
-  return owners.map((nodes) => ({ nodes, responses: restoreResponsesOf(nodes.length) }));
+/**
+ * Returns the responses needed to replace a corrupt record. Only the groups that contain the corrupt replica have to respond. The
+ * replica may have acknowledged a write as part of a global majority or of its region's majority, so both kinds must be overlapped.
+ */
+export function restoreGroupsOf(
+  owners: readonly (readonly NodeId[])[],
+  regionOf?: RegionOf,
+): readonly ResponseGroup[] {
+  const whole = owners.map((nodes): RegionSet => ({ nodes }));
+  const regional = regionOf === undefined ? [] : owners.flatMap((nodes) => splitByRegion(nodes, regionOf));
+  return [...whole, ...regional].map((set) => ({ ...set, responses: restoreResponsesOf(set.nodes.length) }));
 }
 
-/** Returns response groups that require a majority of each replica set. */
-export function quorumGroupsOf(owners: readonly (readonly NodeId[])[]): readonly ResponseGroup[] {
-  return owners.map((nodes) => ({ nodes, responses: quorumOf(nodes.length) }));
+const quorum: Strength = { kind: 'level', level: 'quorum' };
+
+/**
+ * Returns the quorum level with the same reach as `strength`: LOCAL_QUORUM for the local levels, EACH_QUORUM for itself, and QUORUM
+ * for all others. An operation uses it for the reads that it makes on its own, so that a local request stays in its region.
+ */
+export function quorumLevelOf(strength: Strength): Strength {
+  const { region } = strength;
+  if (region === undefined) return quorum;
+  if (isLocalLevel(strength)) return { kind: 'level', level: 'local-quorum', region };
+  return strength.kind === 'level' && strength.level === 'each-quorum' ? strength : { ...quorum, region };
+}
+
+/** Returns the most responses that any group needs, and the region if all groups are limited to the same one. */
+export function demandOf(groups: readonly ResponseGroup[]): Demand {
+  let region = groups[0]?.region;
+  for (const group of groups) if (group.region !== region) region = undefined;
+  return { responses: mostResponses(groups), region };
+}
+
+/** Returns the nodes that belong to at least one of the groups. */
+export function nodesWithin(groups: readonly ResponseGroup[], nodes: readonly NodeId[]): readonly NodeId[] {
+  return nodes.filter((node) => groups.some((group) => group.nodes.includes(node)));
 }
 
 /**
@@ -87,7 +167,9 @@ export function requirementOf(
   strength: Strength,
   owners: readonly (readonly NodeId[])[],
   operation: 'read' | 'write',
+  regionOf?: RegionOf,
 ): Requirement {
+  if (regionOf !== undefined) return regionalRequirementOf(strength, owners, operation, regionOf);
   // Preallocate, because every operation creates this array and a growing array reserves 17 slots.
   const groups = new Array<ResponseGroup>(owners.length);
   let hintCounts = false;
@@ -99,6 +181,19 @@ export function requirementOf(
     hintCounts = needed.hintCounts;
   }
   return { kind: 'required', groups, hintCounts };
+}
+
+function regionalRequirementOf(
+  strength: Strength,
+  owners: readonly (readonly NodeId[])[],
+  operation: 'read' | 'write',
+  regionOf: RegionOf,
+): Requirement {
+  const sets = owners.flatMap((replicas) => setsOf(strength, replicas, regionOf));
+  const replicaSets = sets.map(({ nodes }) => nodes);
+  const requirement = requirementOf(strength, replicaSets, operation);
+  if (requirement.kind === 'invalid') return requirement;
+  return { ...requirement, groups: requirement.groups.map((group, at) => ({ ...group, ...sets[at] })) };
 }
 
 function strengthWithin(strength: Strength, n: number): Strength {
@@ -139,7 +234,7 @@ export function nearestReplicas(
   return lackingGroup(groups, isChosen) === undefined ? chosen : undefined;
 }
 
-/** The maximum number of replicas per key. The limit exists because replica sets are stored as bitmasks. */
+/** The maximum number of replicas per key, 15 old and 15 new ones. The limit exists because replica sets are stored as bitmasks. */
 export const replicasMax = 30;
 export const allBits = -1;
 
@@ -148,7 +243,13 @@ export function bitsOfGroups(
   groups: readonly ResponseGroup[],
   order: readonly NodeId[],
 ): readonly number[] | undefined {
-  return groups.length === 1 ? undefined : groups.map((group) => bitsOfGroup(group, order));
+  if (groups.length === 1 && containsAll(groups[0] as ResponseGroup, order)) return undefined;
+  return groups.map((group) => bitsOfGroup(group, order));
+}
+
+function containsAll({ nodes }: ResponseGroup, others: readonly NodeId[]): boolean {
+  if (nodes !== others) for (const node of others) if (!nodes.includes(node)) return false;
+  return true;
 }
 
 function bitsOfGroup({ nodes }: ResponseGroup, order: readonly NodeId[]): number {
@@ -170,12 +271,19 @@ export function mostResponses(groups: readonly ResponseGroup[]): number {
   return most;
 }
 
+/**
+ * Returns the level of a bulk operation in a cluster with regions. The default is EACH_QUORUM, because QUORUM can miss a write at
+ * LOCAL_QUORUM. `isLocal` gives up the other regions' recent writes, so that the operation works while they are unreachable.
+ */
+export function bulkLevelOf(isLocal: boolean | undefined): ConsistencyLevel {
+  return isLocal === true ? 'local-quorum' : 'each-quorum';
+}
+
 /** Returns the stronger of the given read level and QUORUM. */
-export function quorumAtLeast(level: ConsistencyLevel, n: number): Strength {
-  const wanted: Strength = { kind: 'level', level };
-  const needed = responsesNeeded(wanted, n, 'read');
+export function quorumAtLeast(level: ConsistencyLevel, n: number): ConsistencyLevel {
+  const needed = responsesNeeded({ kind: 'level', level }, n, 'read');
   const isEnough = needed.kind === 'required' && needed.responses >= quorumOf(n);
-  return isEnough ? wanted : { kind: 'level', level: 'quorum' };
+  return isEnough ? level : 'quorum';
 }
 
 /** Returns the number of responses needed from N replicas. A level that needs more than N is rejected, never lowered. */
@@ -203,7 +311,7 @@ export function responsesNeeded(strength: Strength, n: number, operation: 'read'
       return atMost(2, n, 'TWO');
     case 'three':
       return atMost(3, n, 'THREE');
-    // Kindred has a single data center, so these three levels are equivalent.
+    // These levels differ only in the sets that `requirementOf` applies them to.
     case 'quorum':
     case 'local-quorum':
     case 'each-quorum':

@@ -11,6 +11,7 @@ import type { Coordinator } from '../../coordinator/coordinator.ts';
 import { LocalReplica } from '../../coordinator/local-replica.ts';
 import { ContextTokens } from '../../core/causality/record-codec.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
+import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
@@ -21,6 +22,7 @@ import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import { tracedHandlers } from '../../peer-link/traced-calls.ts';
 import { rangeCalls } from '../../reconfiguration/rebalance/range-calls.ts';
 import type { HintReplay } from '../../repair/hints/hint-replay.ts';
+import { withRegionCalls } from '../../repair/regions/region-calls.ts';
 import { replicaCalls } from '../../replica/placed-records.ts';
 import type { PlacedKey } from '../../replica/replica.ts';
 import type { ChangeFeed } from '../../watch/change-feed.ts';
@@ -29,7 +31,7 @@ import type { NodeOverrides } from '../node-overrides.ts';
 import { openStore } from '../open-store.ts';
 import { adoptStoredMap } from '../stored-map.ts';
 import { type AntiEntropyParts, antiEntropyCalls, wireAntiEntropy } from './wire-anti-entropy.ts';
-import { wireCoordinator } from './wire-coordinator.ts';
+import { wireCoordinator, wireRelay } from './wire-coordinator.ts';
 import { keepHints, replayHints } from './wire-hints.ts';
 import { wireKeyValue } from './wire-key-value.ts';
 import { type LinearizableParts, linearizableCalls, wireLinearizable } from './wire-linearizable.ts';
@@ -88,24 +90,21 @@ export async function wireNode(
     onNewerMap: (node, address) => changing?.reconfiguration.fetcher.learnFrom(node, address),
     onJoining: (stream) => changing?.waitingNodes.accept(stream),
   });
-  const onUnexpected = (error: unknown): void => log.error({ error }, 'a replica call failed unexpectedly');
-  const local = new LocalReplica(layout.self.id, {
-    records: replica.records,
-    layout,
-    timers: env.timers,
-    onUnexpected,
-  });
+  const local = localReplicaOf(foundation, replica);
   const hints = keepHints(foundation, replica, peers, config);
   const coordinator = wireCoordinator(
     foundation,
     { replica, tombstones, peers, hints: hints.writes, local },
     config,
   );
+  const relay = wireRelay(foundation, replica, { peers, hints: hints.writes, coordinator });
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
+  const opened = { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() };
+  replica.emptyStore.open(opened);
   const storeRebuild = new StoreRebuild(
     { env, log, layout, copyPartitions, comparing: () => antiEntropy },
-    { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() },
+    opened,
   );
   const paxos = wireLinearizable(
     foundation,
@@ -116,22 +115,15 @@ export async function wireNode(
   const repairs = {
     repairLater: (bucket: Bucket, recordKey: Uint8Array): void =>
       bucket.conflictPolicy === 'linearizable'
-        ? paxos.keyMaintenance.later(recordKey, bucket.replication)
+        ? paxos.keyMaintenance.later(recordKey, stableClassOf(bucket))
         : coordinator.repairLater(bucket, recordKey),
   };
   const changes = wireChangeFeed(foundation, replica, config);
-  const { onEqual } = changes;
-  const comparing = { replica, peers, storeRebuild, coordinator: repairs, onEqual };
+  const hooks = { coordinator: repairs, onEqual: changes.onEqual, passOn: relay.passOn };
+  const comparing = { replica, peers, storeRebuild, startedAtMicros, ...hooks };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const isLevel = (): boolean => antiEntropy.storeCatchUp.isLevel;
-  const rebalancing = {
-    replica,
-    peers,
-    antiEntropy: antiEntropy.antiEntropy,
-    copyPartitions,
-    replay,
-    isLevel,
-  };
+  const rebalancing = { ...antiEntropy, replica, peers, copyPartitions, replay, isLevel };
   changing = wireReconfiguration(foundation, rebalancing, config);
   const reportIncident = incidentsOf(foundation);
   const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
@@ -146,9 +138,9 @@ export async function wireNode(
     { ...services, peers, changes, antiEntropy: antiEntropy.antiEntropy },
     config,
   );
-  const peerCalls: PeerCallHandlers = {
+  const peerCalls = {
     ...watchCalls,
-    ...replicaCalls(replica.records),
+    ...relay.calls(replicaCalls(replica.records)),
     ...hints.calls,
     ...antiEntropyCalls(layout, replica, storeRebuild, () => changes.feed.writtenPlace),
     ...changing.reconfiguration.calls,
@@ -174,9 +166,26 @@ export async function wireNode(
     hotSpots,
     watches,
     changeFeed: changes.feed,
-    peerCalls: tracedHandlers(peerCalls, env.clock, foundation.tracer),
+    peerCalls: tracedHandlers(
+      withRegionCalls(peerCalls, { ...replica, ...antiEntropy }),
+      env.clock,
+      foundation.tracer,
+    ),
     reportIncident,
   };
+}
+
+function localReplicaOf(
+  { env, log, layout }: Foundation,
+  { records, emptyStore }: ReplicaParts,
+): LocalReplica {
+  return new LocalReplica(layout.self.id, {
+    records,
+    layout,
+    timers: env.timers,
+    onUnexpected: (error) => log.error({ error }, 'a replica call failed unexpectedly'),
+    isSyncing: emptyStore.rejectsKey,
+  });
 }
 
 /** Returns a function that logs an unexpected request error and returns an incident ID for the client. */

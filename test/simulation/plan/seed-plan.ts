@@ -36,6 +36,44 @@ export interface SeedPlan {
   /** True if an operator restores backups of a linearizable bucket. */
   readonly restores?: boolean | undefined;
   readonly reconfiguration?: ReconfigurationPlan | undefined;
+  readonly regions?: RegionsPlan | undefined;
+}
+
+/** The number of replicas in each region. */
+export type CopiesPlan = Readonly<Record<string, number>>;
+
+export interface RegionsPlan {
+  /** The name of the scenario, for reports. */
+  readonly story: string;
+  /** The region of each node, including the nodes that join later. */
+  readonly ofNodes: Readonly<Record<string, string>>;
+  /** The copies of each bucket at the start. If absent, the cluster starts without regions, and an operator names the first one. */
+  readonly copies?: Readonly<Record<string, CopiesPlan>> | undefined;
+  /** The leader region of the linearizable bucket. */
+  readonly leaderRegion?: string | undefined;
+  /** The one-way delay between any two regions. */
+  readonly delayMs: number;
+  /** True if nothing fails or stalls within a region, so that local requests must succeed quickly. */
+  readonly isLocallyCalm?: boolean | undefined;
+  /** The interval at which each node's lag is checked. */
+  readonly lagCheckMs: number;
+  /** True if nothing fails and no client retries, so that each write must cross into each region once. */
+  readonly countsWanCopies?: boolean | undefined;
+  readonly barriers?: readonly BarrierPlan[] | undefined;
+}
+
+/** From `atMs` on, an operator starts barriers for the region until one succeeds. */
+export interface BarrierPlan {
+  readonly atMs: number;
+  readonly region: string;
+}
+
+export interface ClientRegionPlan {
+  readonly home: string;
+  /** The percentage of requests before which the client moves to a random region. It keeps its contexts. */
+  readonly movePercent: number;
+  /** The kind of quorum that the client uses. `mixed` draws one for each request. */
+  readonly levels: 'local' | 'each' | 'global' | 'mixed';
 }
 
 /** The membership changes that operators make during the run. */
@@ -65,6 +103,16 @@ export type OperatorAct = {
   | { readonly kind: 'create-bucket'; readonly name: string }
   /** Changes a bucket's replication factor. */
   | { readonly kind: 'copies'; readonly bucket: string; readonly copies: number }
+  | { readonly kind: 'name-region'; readonly region: string }
+  /** Adds the nodes of a new region, and changes the copies of the listed buckets. */
+  | {
+      readonly kind: 'add-region';
+      readonly nodes: readonly string[];
+      readonly copies: Readonly<Record<string, CopiesPlan>>;
+    }
+  | { readonly kind: 'region-copies'; readonly bucket: string; readonly copies: CopiesPlan }
+  /** If `lost`, the region's nodes are permanently dead. */
+  | { readonly kind: 'remove-region'; readonly region: string; readonly lost: boolean }
   | { readonly kind: 'abort' }
 );
 
@@ -96,7 +144,8 @@ export type PlanProfile =
   | 'replace'
   | 'churn'
   | 'copies'
-  | 'addresses';
+  | 'addresses'
+  | 'regions';
 
 export interface RepairPlan {
   /** The minimum time to keep tombstones. Defaults to a day, as in production. */
@@ -160,6 +209,9 @@ export interface ClientPlan {
   readonly bufferedPercent?: number | undefined;
   /** The percentage of the remaining writes that use SYNC_ONE. The default is low. */
   readonly syncOnePercent?: number | undefined;
+  readonly region?: ClientRegionPlan | undefined;
+  /** The timeout of writes, unless the client's profile sets one. By default, it is random and sometimes very short. */
+  readonly writeTimeoutMs?: number | undefined;
 }
 
 export interface KeyName {
@@ -225,12 +277,22 @@ export type FaultKind =
       readonly downMs: number;
       readonly updatesAllFiles: boolean;
     }
+  /** Two nodes restart with each other's regions in their configurations, which an operator corrects after `forMs`. */
+  | { readonly kind: 'swap-regions'; readonly nodes: readonly string[]; readonly forMs: number }
   /** Traffic between the groups is dropped, or with `one-way` only from the first to the second. Clients are unaffected. */
   | {
       readonly kind: 'partition';
       readonly from: readonly string[];
       readonly to: readonly string[];
       readonly direction: 'both' | 'one-way';
+      readonly forMs: number;
+    }
+  /** All traffic from the first group to the second shares a limited bandwidth. */
+  | {
+      readonly kind: 'throttle';
+      readonly from: readonly string[];
+      readonly to: readonly string[];
+      readonly bytesPerSecond: number;
       readonly forMs: number;
     }
   /** All streams between two nodes break. */

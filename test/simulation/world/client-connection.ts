@@ -53,9 +53,12 @@ import {
 import {
   GetOperationRequest,
   GetOperationResponse,
+  StartBarrierRequest,
+  StartBarrierResponse,
   StartDeleteRequest,
   StartDeleteResponse,
 } from '../../../src/gen/kindred/v1/operation.ts';
+import { GetTopologyRequest, GetTopologyResponse } from '../../../src/gen/kindred/v1/topology.ts';
 import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.ts';
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -68,6 +71,7 @@ import { eventKind, type World } from './world.ts';
 /** The network path between a client and a node. */
 export interface ClientPath {
   readonly node: string;
+  readonly region?: string | undefined;
   /** The current process's port, or `undefined` if nothing is listening. */
   readonly port: () => SimulatedClientPort | undefined;
   /** Returns the delay in microseconds, or `blocked`. */
@@ -96,6 +100,7 @@ const libraryRetryPercent = 25;
 
 export class ClientConnection implements ClientTransport {
   readonly node: string;
+  readonly region: string | undefined;
   readonly #world: World;
   readonly #path: ClientPath;
   readonly #client: string;
@@ -104,6 +109,7 @@ export class ClientConnection implements ClientTransport {
 
   constructor(world: World, path: ClientPath, client: { readonly name: string; readonly owner: EventOwner }) {
     this.node = path.node;
+    this.region = path.region;
     this.#world = world;
     this.#path = path;
     this.#client = client.name;
@@ -231,6 +237,19 @@ export class ClientConnection implements ClientTransport {
   }
 
   // ---- operators ----
+
+  topology(options: CallOptions): Promise<CallResult<GetTopologyResponse>> {
+    const path = '/kindred.v1.TopologyService/GetTopology';
+    return this.#unary(path, GetTopologyRequest, GetTopologyRequest.create(), GetTopologyResponse, options);
+  }
+
+  startBarrier(
+    request: StartBarrierRequest,
+    options: CallOptions,
+  ): Promise<CallResult<StartBarrierResponse>> {
+    const path = `${operationService}StartBarrier`;
+    return this.#unary(path, StartBarrierRequest, request, StartBarrierResponse, options);
+  }
 
   planChange(request: PlanChangeRequest, options: CallOptions): Promise<CallResult<PlanChangeResponse>> {
     return this.#unary(

@@ -5,13 +5,13 @@ import { splitRecordKey } from '../../../src/core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../../../src/core/layout/token.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { mayBeCollected } from '../../checkers/collected.ts';
-import type { KeyHistory, MortalRecord, ReplicaState } from '../../checkers/history.ts';
-import type { RestingNode } from '../../checkers/resources-at-rest.ts';
+import type { Attempt, KeyHistory, MortalRecord, ReplicaState } from '../../checkers/history.ts';
+import { lacksContext } from '../../checkers/local-stays-local.ts';
 import { recordKeyOfText, textOfKey } from '../../workload/key-text.ts';
 import { conflictPolicyOf } from '../../workload/workload-buckets.ts';
 import type { EventOwner } from '../kernel/scheduler.ts';
 import { epochMicros, SimulatedClock } from '../kernel/simulated-clock.ts';
-import { isLinearizable, type KeyName, type SeedPlan } from '../plan/seed-plan.ts';
+import { isLinearizable, type KeyName, type RegionsPlan, type SeedPlan } from '../plan/seed-plan.ts';
 import {
   AcknowledgementObserver,
   type AcknowledgementObserverDependencies,
@@ -24,11 +24,14 @@ import { allOf, DiskObserver, deadSinceMicros, replicaState } from './disk-obser
 import { ExchangeObserver } from './exchange-observer.ts';
 import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';
+import { Idleness } from './idleness.ts';
 import { MapObserver } from './map-observer.ts';
+import type { Ports } from './node-config.ts';
 import { type ProgramOf, thisRelease } from './node-program.ts';
+import { RegionObserver } from './region-observer.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
 import { SimulatedNetwork } from './simulated-network.ts';
-import { type Ports, SimulatedProcess } from './simulated-process.ts';
+import { SimulatedProcess } from './simulated-process.ts';
 import type { World } from './world.ts';
 
 const hash64 = await loadHash64();
@@ -63,6 +66,14 @@ interface ConnectionsOfOne {
   readonly ofMembers: ClientConnection[];
 }
 
+/** Selects the nodes whose disks are read, and whether unsynced data counts. */
+interface Inspection {
+  readonly select: (replicas: readonly string[]) => readonly string[];
+  readonly view: 'entryNow' | 'durableNow';
+}
+
+const allReplicas: Inspection = { select: (replicas) => replicas, view: 'entryNow' };
+
 export class Cluster {
   readonly faults: FaultInjector;
   readonly observer: DiskObserver;
@@ -74,6 +85,11 @@ export class Cluster {
   readonly hints: HintObserver | undefined;
   readonly exchanges: ExchangeObserver = new ExchangeObserver(() => this.#nowMs);
   readonly maps: MapObserver;
+  readonly idleness: Idleness;
+  /** Absent if the plan has no regions. */
+  readonly regions: RegionObserver | undefined;
+  /** See `LocalRun.lackedContext`. */
+  readonly lackedContext: Set<number> = new Set();
   readonly #graceMs: number | undefined;
   #clockErrorMsEver = 0;
   /** When the current joint phase began. */
@@ -82,6 +98,7 @@ export class Cluster {
   readonly #network: SimulatedNetwork;
   readonly #processes = new Map<string, SimulatedProcess>();
   readonly #partitions: number;
+  readonly #regions: RegionsPlan | undefined;
   readonly #connections: ConnectionsOfOne[] = [];
 
   constructor(
@@ -92,7 +109,8 @@ export class Cluster {
   ) {
     this.#world = world;
     this.#graceMs = plan.repair?.graceMs;
-    this.#network = new SimulatedNetwork(world, plan.network);
+    this.#network = new SimulatedNetwork(world, plan.network, plan.regions);
+    this.#regions = plan.regions;
     this.observer = new DiskObserver(world.scheduler, onBug);
     this.#partitions = plan.partitions;
     const members = plan.nodes.filter((node) => plan.reconfiguration?.joining.includes(node) !== true);
@@ -116,7 +134,7 @@ export class Cluster {
             network: this.#network,
             disk,
             clock,
-            exchanges: this.exchanges,
+            observe: (network) => this.exchanges.watch(id, disk, this.regions?.watch(id, network) ?? network),
             onBug,
             onQuarantine: (node) => {
               if (!this.faults.quarantine(node))
@@ -134,16 +152,19 @@ export class Cluster {
             rebuildMs: readsAll ? rebuildMs : undefined,
             rarePaths: plan.rarePaths,
             hasLinearizable: plan.clients.some(isLinearizable),
+            regions: plan.regions,
             programOf,
           },
         ),
       );
     }
+    this.idleness = new Idleness(this.#processes, plan.regions !== undefined);
     this.faults = new FaultInjector(world, this.#network, this.#processes);
     this.maps = new MapObserver({
       disks,
       members,
       partitions: plan.partitions,
+      regions: plan.regions,
       nowMs: () => this.#nowMs,
       onNewer: ({ number, change }) => {
         this.faults.mapChanged();
@@ -154,7 +175,19 @@ export class Cluster {
         for (const connections of this.#connections) this.#leadToMembers(connections);
       },
     });
-    const known: Omit<AcknowledgementObserverDependencies, 'disks' | 'groupsOf'> = {
+    this.regions =
+      plan.regions &&
+      new RegionObserver(
+        {
+          disks,
+          regionsOf: (bucket) => this.maps.regionsOf(bucket),
+          newestMap: () => this.maps.number,
+          mapOf: (node) => this.#process(node).mapNumber,
+          nowMs: () => this.#nowMs,
+        },
+        plan.regions,
+      );
+    const known: Omit<AcknowledgementObserverDependencies, 'disks' | 'groupsOf' | 'regionOf'> = {
       placeOf: (bucket, key) => this.#placeOf(bucket, key),
       memoryLosses: this.faults.memoryLosses,
       mayBeCollected: (write, nowMs) => {
@@ -167,6 +200,9 @@ export class Cluster {
     this.acknowledgements = new AcknowledgementObserver({
       ...known,
       disks,
+      regionOf: plan.regions && ((node) => plan.regions?.ofNodes[node] ?? ''),
+      isCollecting: (bucket, key) =>
+        this.#mortalRecords(bucket, key)?.some(({ mayGoMs }) => mayGoMs <= this.#nowMs) === true,
       groupsOf: (recordKey, mapNumber) => this.maps.groupsOf(recordKey, mapNumber),
     });
     if (rots) this.damage = new CorruptionObserver({ ...known, disks, writes: this.acknowledgements.writes });
@@ -186,7 +222,11 @@ export class Cluster {
         ...known,
         clockErrorMsMax: () => this.#fastestClockErrorMs,
       },
-      { graceMs: this.#graceMs ?? dayMs, microsAtZero: epochMicros },
+      {
+        graceMs: this.#graceMs ?? dayMs,
+        microsAtZero: epochMicros,
+        checksReturns: plan.regions !== undefined,
+      },
     );
   }
 
@@ -298,15 +338,6 @@ export class Cluster {
     return this.#sum('hint_bytes');
   }
 
-  /** True if no node has client requests, repairs or peer calls in flight. */
-  get isQuiet(): boolean {
-    const busy = ['requests_in_flight', 'repairs_pending', 'peer_calls_in_flight'] as const;
-    return [...this.#processes.values()].every(({ node }) => {
-      const gauges = node?.snapshot.gauges;
-      return gauges === undefined || busy.every((gauge) => gauges[gauge] === 0);
-    });
-  }
-
   /** The largest wall clock error since the last `forgetClockErrors`. */
   get clockErrorMsMax(): number {
     // Clocks have millisecond resolution.
@@ -337,14 +368,6 @@ export class Cluster {
     return this.observed(bucket, key).replicas.some(({ isAged }) => isAged === true);
   }
 
-  /** Returns each node's gauges for `resources-at-rest`. */
-  resting(): readonly RestingNode[] {
-    return this.maps.members.map((id) => ({
-      node: id,
-      gauges: this.#process(id).node?.snapshot.gauges ?? {},
-    }));
-  }
-
   /** Returns a client's connections, one per member. The list is updated as the membership changes. */
   connections(client: string, owner: EventOwner): readonly ClientConnection[] {
     const connections = { all: this.#connect(client, owner), ofMembers: [] };
@@ -365,6 +388,7 @@ export class Cluster {
         this.#world,
         {
           node: id,
+          region: this.#regions?.ofNodes[id],
           port: () => process.port,
           delayTo: (bytes) =>
             this.faults.clientsReach(id, 'requests') ? network.delayMicros(client, id, bytes) : 'blocked',
@@ -378,18 +402,48 @@ export class Cluster {
     });
   }
 
+  /** Notes whether the attempt's region holds its context. */
+  attemptBegun(attempt: Attempt): void {
+    if (this.#regions?.isLocallyCalm !== true) return;
+    const { ofNodes } = this.#regions;
+    const { replicas } = this.observed(attempt.bucket, attempt.key);
+    if (
+      lacksContext(
+        attempt,
+        replicas.filter(({ node }) => ofNodes[node] === attempt.region),
+      )
+    )
+      this.lackedContext.add(attempt.id);
+  }
+
+  /** Returns the replicas that the key will have when the current change has finished. */
+  plannedReplicasOf({ bucket, key }: KeyName): readonly string[] {
+    return this.maps.plannedOwnersOf(recordKeyOfText(bucket, key));
+  }
+
   /** Returns the part of a key's history that clients can't see. */
-  observed(bucket: string, key: string): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
-    const { homes: replicas, formerReplicas, replicasLeast, engineKey } = this.#placeOf(bucket, key);
+  observed(
+    bucket: string,
+    key: string,
+    { select, view }: Inspection = allReplicas,
+  ): Omit<KeyHistory, 'bucket' | 'key' | 'attempts'> {
+    const {
+      homes: replicas,
+      formerReplicas,
+      replicasLeast,
+      placements,
+      engineKey,
+    } = this.#placeOf(bucket, key);
     const mortal = this.#mortalRecords(bucket, key);
     return {
       conflictPolicy: conflictPolicyOf(bucket),
       homes: replicas,
       formerReplicas,
       replicasLeast,
+      placements,
       witnessed: this.observer.witnessed(bucket, key),
-      replicas: replicas.map((id) => {
-        const state = replicaState(id, engineKey, this.#storedAt(id, engineKey));
+      replicas: select(replicas).map((id) => {
+        const state = replicaState(id, engineKey, this.#process(id).disk[view](engineKey));
         return this.#isAged(state) ? { ...state, isAged: true } : state;
       }),
       ...(mortal !== undefined && { mortal }),
@@ -440,11 +494,8 @@ export class Cluster {
     const partition = partitionOf(tokenOf(hash64, recordKey), this.#partitions);
     const { homes: replicas, former: formerReplicas, replicasLeast } = this.maps.ownersOf(recordKey);
     const engineKey = Buffer.concat([Uint8Array.of(1, partition >> 8, partition & 0xff), recordKey]);
-    return { homes: replicas, formerReplicas, replicasLeast, engineKey, recordKey };
-  }
-
-  #storedAt(node: string, engineKey: Uint8Array): Uint8Array | undefined {
-    return this.#process(node).disk.entryNow(engineKey);
+    const placements = this.maps.placementsOf(recordKey);
+    return { homes: replicas, formerReplicas, replicasLeast, placements, engineKey, recordKey };
   }
 
   #notify(text: string): void {

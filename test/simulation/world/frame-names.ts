@@ -142,6 +142,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return call.value.digestOnly ? 'read digest' : 'read';
     case 'merge':
       return `merge${call.value.sync ? ' synced' : ''}${originNames[call.value.origin] ?? ''}`;
+    case 'relay':
+      return `relay${call.value.sync ? ' synced' : ''} to ${call.value.wanted} replicas`;
     case 'forwarded':
       return `forward ${Operation.decode(call.value.operation).op?.$case ?? 'nothing'}`;
     case 'find':
@@ -160,6 +162,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `${call.value.map === '' ? 'prepare' : 'accept'} map ${call.value.number}, ballot ${call.value.ballot}`;
     case 'readChange':
       return 'read change';
+    case 'barrierStep':
+      return `barrier step ${call.value.step}`;
     case 'readHealth':
       return 'read health';
     case 'readRange':
@@ -204,6 +208,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return reply.value.record.length === 0 ? 'digest of' : 'record of';
     case 'merged':
       return `merged${reply.value.changed ? '' : ' (nothing new)'}${reply.value.synced ? ' synced' : ''}`;
+    case 'relayed':
+      return `relayed to ${reply.value.replicas.map(({ node }) => node).join()}`;
     case 'operationResult':
       return 'result of';
     case 'error':
@@ -222,6 +228,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return `map ${decodeMap(reply.value.map)?.number}`;
     case 'mapVote':
       return `${reply.value.granted ? 'granted' : 'not granted'}, promised ${reply.value.promised}`;
+    case 'barrierProgress':
+      return reply.value.done ? 'barrier step done' : `barrier waits: ${reply.value.waitsFor}`;
     case 'memberHealth':
       return 'health';
     case 'changeProgress':

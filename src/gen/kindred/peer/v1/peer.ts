@@ -116,6 +116,8 @@ export interface WaitRequest {
   diskFree: number;
   /** The node's release, for display. */
   softwareVersion: string;
+  /** The node's region, if it has one. */
+  region?: string | undefined;
 }
 
 /** An update for a waiting node. */
@@ -289,6 +291,12 @@ export interface ReplicaCall {
     | //
     /** Returns the health of the node. */
     { $case: "readHealth"; value: ReadHealth }
+    | //
+    /** Merges a record, and forwards it to the other replicas in the receiver's region. */
+    { $case: "relay"; value: RelayRecord }
+    | //
+    /** Runs or polls one step of a failover barrier. */
+    { $case: "barrierStep"; value: BarrierStep }
     | undefined;
   /** The span that made this call. It is set only if the request is sampled. */
   trace?: TraceContext | undefined;
@@ -308,6 +316,8 @@ export interface ReadRecord {
   key: Uint8Array;
   /** Returns only the digest, without the record. */
   digestOnly: boolean;
+  /** True for anti-entropy, which may read from a store that is still syncing. Unset without regions. */
+  repair?: boolean | undefined;
 }
 
 /**
@@ -331,10 +341,45 @@ export interface MergeRecord {
   receiverMark: number;
 }
 
+/**
+ * Sends a client's write to another region. The receiver is a replica or learner of the key. It merges the record, sends
+ * the result to the key's other replicas and learners in its region under the caller's map version, and stores hints for
+ * the replicas that miss it.
+ */
+export interface RelayRecord {
+  /** The encoded (bucket, key). */
+  key: Uint8Array;
+  /** The record, up to 8 MiB. */
+  record: Uint8Array;
+  /** Makes the replicas sync the record to disk before they acknowledge it. */
+  sync: boolean;
+  /**
+   * The number of acknowledgments to wait for, including the receiver's own. The receiver replies with fewer if the
+   * other replicas fail. If it's 0, no client is waiting, and the receiver replies once it has stored the record.
+   */
+  wanted: number;
+}
+
+/** The result of RelayRecord. */
+export interface RecordRelayed {
+  /** The nodes that had stored the record when the reply was sent. */
+  replicas: RelayedCopy[];
+}
+
+/** One node's acknowledgment of a relayed record. */
+export interface RelayedCopy {
+  /** The node ID. */
+  node: string;
+  /** Whether the node synced the record to disk. */
+  synced: boolean;
+}
+
 /** An operation whose coordinator must be a replica of the key. It is never forwarded a second time. */
 export interface ForwardedOperation {
   /** An encoded kindred.v1.Operation. */
   operation: Uint8Array;
+  /** The region of the node that the client called. Local consistency levels refer to it. Unset without regions. */
+  region?: string | undefined;
 }
 
 /** Searches the versions of a key for the write with a request ID. */
@@ -548,7 +593,10 @@ export interface LeadKey {
   key: Uint8Array;
   /** The ballot of a leader that the sender considers dead, or 0 for none. */
   replaces: number;
-  /** True if the sender can't reach the leader, so the receiver should forward the request. */
+  /**
+   * True if the sender can't reach the leader, so the receiver should forward the request. Without an
+   * operation, the receiver only names the replica in the leader region that it would forward to, if there is one.
+   */
   relay: boolean;
   /** The replica ID of the store whose record is corrupt, or 0 for none. */
   damagedStore: number;
@@ -616,6 +664,12 @@ export interface ReplicaReply {
     | //
     /** The reply to ReadHealth, as an encoded kindred.v1.MemberHealth. */
     { $case: "memberHealth"; value: Uint8Array }
+    | //
+    /** The reply to RelayRecord. */
+    { $case: "relayed"; value: RecordRelayed }
+    | //
+    /** The reply to BarrierStep. */
+    { $case: "barrierProgress"; value: BarrierProgress }
     | undefined;
 }
 
@@ -642,6 +696,12 @@ export interface FollowChanges {
   partition: number;
   /** For LIST, the last record key returned from that partition so far. Empty to start at the beginning. */
   after: Uint8Array;
+  /** For SETTLE, the region of the node that the client called. Unset without regions. */
+  region?:
+    | string
+    | undefined;
+  /** For SETTLE, the level of the reads that must return the changes. */
+  quorum?: FollowChanges_Quorum | undefined;
 }
 
 /** The step that the replica executes. */
@@ -653,8 +713,8 @@ export const FollowChanges_Step = {
   /** STEP_READ - Returns the records that changed after `position`. Waits up to `wait_ms` for the first change. */
   STEP_READ: 2,
   /**
-   * STEP_SETTLE - Waits up to `wait_ms` for all changes through `position` to be replicated widely enough that every QUORUM read
-   * returns them.
+   * STEP_SETTLE - Waits up to `wait_ms` for all changes through `position` to be replicated widely enough that every read at
+   * `quorum` returns them.
    */
   STEP_SETTLE: 3,
   /** STEP_LIST - Returns the stored records, starting from `partition` and `after`. */
@@ -710,6 +770,58 @@ export function followChanges_StepToJSON(object: FollowChanges_Step): string {
     case FollowChanges_Step.STEP_LIST:
       return "STEP_LIST";
     case FollowChanges_Step.UNRECOGNIZED:
+    default:
+      return "UNRECOGNIZED";
+  }
+}
+
+/** A quorum level in a cluster with regions. */
+export const FollowChanges_Quorum = {
+  /** QUORUM_UNSPECIFIED - QUORUM. */
+  QUORUM_UNSPECIFIED: 0,
+  /** QUORUM_LOCAL - LOCAL_QUORUM in `region`. */
+  QUORUM_LOCAL: 1,
+  /** QUORUM_EACH - EACH_QUORUM. */
+  QUORUM_EACH: 2,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type FollowChanges_Quorum = typeof FollowChanges_Quorum[keyof typeof FollowChanges_Quorum];
+
+export namespace FollowChanges_Quorum {
+  export type QUORUM_UNSPECIFIED = typeof FollowChanges_Quorum.QUORUM_UNSPECIFIED;
+  export type QUORUM_LOCAL = typeof FollowChanges_Quorum.QUORUM_LOCAL;
+  export type QUORUM_EACH = typeof FollowChanges_Quorum.QUORUM_EACH;
+  export type UNRECOGNIZED = typeof FollowChanges_Quorum.UNRECOGNIZED;
+}
+
+export function followChanges_QuorumFromJSON(object: any): FollowChanges_Quorum {
+  switch (object) {
+    case 0:
+    case "QUORUM_UNSPECIFIED":
+      return FollowChanges_Quorum.QUORUM_UNSPECIFIED;
+    case 1:
+    case "QUORUM_LOCAL":
+      return FollowChanges_Quorum.QUORUM_LOCAL;
+    case 2:
+    case "QUORUM_EACH":
+      return FollowChanges_Quorum.QUORUM_EACH;
+    case -1:
+    case "UNRECOGNIZED":
+    default:
+      return FollowChanges_Quorum.UNRECOGNIZED;
+  }
+}
+
+export function followChanges_QuorumToJSON(object: FollowChanges_Quorum): string {
+  switch (object) {
+    case FollowChanges_Quorum.QUORUM_UNSPECIFIED:
+      return "QUORUM_UNSPECIFIED";
+    case FollowChanges_Quorum.QUORUM_LOCAL:
+      return "QUORUM_LOCAL";
+    case FollowChanges_Quorum.QUORUM_EACH:
+      return "QUORUM_EACH";
+    case FollowChanges_Quorum.UNRECOGNIZED:
     default:
       return "UNRECOGNIZED";
   }
@@ -951,7 +1063,93 @@ export interface TreeHashes {
     | number
     | undefined;
   /** All changes up to this log position were on disk before the node read its trees. */
-  logPosition?: number | undefined;
+  logPosition?:
+    | number
+    | undefined;
+  /** True if the store started empty and has not finished syncing. This field and the next are set only for level 0. */
+  syncing?:
+    | boolean
+    | undefined;
+  /** True if the node is replaying a backlog of hints to the caller's region, which a scheduled exchange should wait for. */
+  replaying?: boolean | undefined;
+}
+
+/** Starts a step of a failover barrier, or polls it. The node abandons a step that is no longer polled. */
+export interface BarrierStep {
+  /** The step. */
+  step: BarrierStep_Step;
+  /** A random ID below 2^53. All calls for the same run of the step have the same ID. */
+  id: number;
+  /** The members that the barrier skips. */
+  without: string[];
+}
+
+/** The work that the node does. */
+export const BarrierStep_Step = {
+  /** STEP_UNSPECIFIED - Does nothing, so the reply only identifies the node's process. */
+  STEP_UNSPECIFIED: 0,
+  /** STEP_DRAIN - Delivers the hints that count toward acknowledged writes and that the node held when the step started. */
+  STEP_DRAIN: 1,
+  /** STEP_SYNC - Completes an anti-entropy exchange with every peer, and flushes the store. */
+  STEP_SYNC: 2,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type BarrierStep_Step = typeof BarrierStep_Step[keyof typeof BarrierStep_Step];
+
+export namespace BarrierStep_Step {
+  export type STEP_UNSPECIFIED = typeof BarrierStep_Step.STEP_UNSPECIFIED;
+  export type STEP_DRAIN = typeof BarrierStep_Step.STEP_DRAIN;
+  export type STEP_SYNC = typeof BarrierStep_Step.STEP_SYNC;
+  export type UNRECOGNIZED = typeof BarrierStep_Step.UNRECOGNIZED;
+}
+
+export function barrierStep_StepFromJSON(object: any): BarrierStep_Step {
+  switch (object) {
+    case 0:
+    case "STEP_UNSPECIFIED":
+      return BarrierStep_Step.STEP_UNSPECIFIED;
+    case 1:
+    case "STEP_DRAIN":
+      return BarrierStep_Step.STEP_DRAIN;
+    case 2:
+    case "STEP_SYNC":
+      return BarrierStep_Step.STEP_SYNC;
+    case -1:
+    case "UNRECOGNIZED":
+    default:
+      return BarrierStep_Step.UNRECOGNIZED;
+  }
+}
+
+export function barrierStep_StepToJSON(object: BarrierStep_Step): string {
+  switch (object) {
+    case BarrierStep_Step.STEP_UNSPECIFIED:
+      return "STEP_UNSPECIFIED";
+    case BarrierStep_Step.STEP_DRAIN:
+      return "STEP_DRAIN";
+    case BarrierStep_Step.STEP_SYNC:
+      return "STEP_SYNC";
+    case BarrierStep_Step.UNRECOGNIZED:
+    default:
+      return "UNRECOGNIZED";
+  }
+}
+
+/** The state of a barrier's step on one node. */
+export interface BarrierProgress {
+  /** Whether the step is complete. */
+  done: boolean;
+  /** The Hello.replica_id of the node's store. */
+  replicaId: number;
+  /** The Hello.generation of the node's process. */
+  generation: number;
+  /** What the step is waiting for, as a phrase such as `replaying hints to e1`. Empty if the step is complete. */
+  waitsFor: string;
+  /** The members that the step needs, but that the node can't reach. */
+  unreachable: string[];
+  /** The number of keys that the step has repaired. */
+  keysRepaired: number;
 }
 
 /** The keys under the requested leaves. */
@@ -1098,6 +1296,8 @@ export const ReplicaError_Kind = {
   KIND_INVALID: 6,
   /** KIND_OUTDATED - The record may be older than tombstones that the replica has garbage-collected. */
   KIND_OUTDATED: 7,
+  /** KIND_SYNCING - The store started empty, and serves no reads of the bucket until it has synced with the other replicas. */
+  KIND_SYNCING: 8,
   UNRECOGNIZED: -1,
 } as const;
 
@@ -1112,6 +1312,7 @@ export namespace ReplicaError_Kind {
   export type KIND_RECORD_DAMAGED = typeof ReplicaError_Kind.KIND_RECORD_DAMAGED;
   export type KIND_INVALID = typeof ReplicaError_Kind.KIND_INVALID;
   export type KIND_OUTDATED = typeof ReplicaError_Kind.KIND_OUTDATED;
+  export type KIND_SYNCING = typeof ReplicaError_Kind.KIND_SYNCING;
   export type UNRECOGNIZED = typeof ReplicaError_Kind.UNRECOGNIZED;
 }
 
@@ -1141,6 +1342,9 @@ export function replicaError_KindFromJSON(object: any): ReplicaError_Kind {
     case 7:
     case "KIND_OUTDATED":
       return ReplicaError_Kind.KIND_OUTDATED;
+    case 8:
+    case "KIND_SYNCING":
+      return ReplicaError_Kind.KIND_SYNCING;
     case -1:
     case "UNRECOGNIZED":
     default:
@@ -1166,6 +1370,8 @@ export function replicaError_KindToJSON(object: ReplicaError_Kind): string {
       return "KIND_INVALID";
     case ReplicaError_Kind.KIND_OUTDATED:
       return "KIND_OUTDATED";
+    case ReplicaError_Kind.KIND_SYNCING:
+      return "KIND_SYNCING";
     case ReplicaError_Kind.UNRECOGNIZED:
     default:
       return "UNRECOGNIZED";
@@ -1422,6 +1628,7 @@ function createBaseWaitRequest(): WaitRequest {
     weight: 0,
     diskFree: 0,
     softwareVersion: "",
+    region: undefined,
   };
 }
 
@@ -1456,6 +1663,9 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     }
     if (message.softwareVersion !== "") {
       writer.uint32(82).string(message.softwareVersion);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(90).string(message.region);
     }
     return writer;
   },
@@ -1553,6 +1763,14 @@ export const WaitRequest: MessageFns<WaitRequest> = {
             message.softwareVersion = reader.string();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1605,6 +1823,7 @@ export const WaitRequest: MessageFns<WaitRequest> = {
         : isSet(object.software_version)
         ? globalThis.String(object.software_version)
         : "",
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
     };
   },
 
@@ -1640,6 +1859,9 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     if (message.softwareVersion !== "") {
       obj.softwareVersion = message.softwareVersion;
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
     return obj;
   },
 
@@ -1658,6 +1880,7 @@ export const WaitRequest: MessageFns<WaitRequest> = {
     message.weight = object.weight ?? 0;
     message.diskFree = object.diskFree ?? 0;
     message.softwareVersion = object.softwareVersion ?? "";
+    message.region = object.region ?? undefined;
     return message;
   },
 };
@@ -2520,6 +2743,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "readHealth":
         ReadHealth.encode(message.call.value, writer.uint32(154).fork()).join();
         break;
+      case "relay":
+        RelayRecord.encode(message.call.value, writer.uint32(202).fork()).join();
+        break;
+      case "barrierStep":
+        BarrierStep.encode(message.call.value, writer.uint32(210).fork()).join();
+        break;
     }
     if (message.trace !== undefined) {
       TraceContext.encode(message.trace, writer.uint32(802).fork()).join();
@@ -2692,6 +2921,22 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "readHealth", value: ReadHealth.decode(reader, reader.uint32()) };
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.call = { $case: "relay", value: RelayRecord.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.call = { $case: "barrierStep", value: BarrierStep.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -2780,6 +3025,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.readHealth) }
         : isSet(object.read_health)
         ? { $case: "readHealth", value: ReadHealth.fromJSON(object.read_health) }
+        : isSet(object.relay)
+        ? { $case: "relay", value: RelayRecord.fromJSON(object.relay) }
+        : isSet(object.barrierStep)
+        ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrierStep) }
+        : isSet(object.barrier_step)
+        ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrier_step) }
         : undefined,
       trace: isSet(object.trace) ? TraceContext.fromJSON(object.trace) : undefined,
     };
@@ -2827,6 +3078,10 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.followChanges = FollowChanges.toJSON(message.call.value);
     } else if (message.call?.$case === "readHealth") {
       obj.readHealth = ReadHealth.toJSON(message.call.value);
+    } else if (message.call?.$case === "relay") {
+      obj.relay = RelayRecord.toJSON(message.call.value);
+    } else if (message.call?.$case === "barrierStep") {
+      obj.barrierStep = BarrierStep.toJSON(message.call.value);
     }
     if (message.trace !== undefined) {
       obj.trace = TraceContext.toJSON(message.trace);
@@ -2944,6 +3199,18 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         }
         break;
       }
+      case "relay": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "relay", value: RelayRecord.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "barrierStep": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "barrierStep", value: BarrierStep.fromPartial(object.call.value) };
+        }
+        break;
+      }
     }
     message.trace = (object.trace !== undefined && object.trace !== null)
       ? TraceContext.fromPartial(object.trace)
@@ -3038,7 +3305,7 @@ export const TraceContext: MessageFns<TraceContext> = {
 };
 
 function createBaseReadRecord(): ReadRecord {
-  return { key: noBytes, digestOnly: false };
+  return { key: noBytes, digestOnly: false, repair: undefined };
 }
 
 export const ReadRecord: MessageFns<ReadRecord> = {
@@ -3048,6 +3315,9 @@ export const ReadRecord: MessageFns<ReadRecord> = {
     }
     if (message.digestOnly !== false) {
       writer.uint32(16).bool(message.digestOnly);
+    }
+    if (message.repair !== undefined) {
+      writer.uint32(24).bool(message.repair);
     }
     return writer;
   },
@@ -3081,6 +3351,14 @@ export const ReadRecord: MessageFns<ReadRecord> = {
             message.digestOnly = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.repair = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3101,6 +3379,7 @@ export const ReadRecord: MessageFns<ReadRecord> = {
         : isSet(object.digest_only)
         ? globalThis.Boolean(object.digest_only)
         : false,
+      repair: isSet(object.repair) ? globalThis.Boolean(object.repair) : undefined,
     };
   },
 
@@ -3112,6 +3391,9 @@ export const ReadRecord: MessageFns<ReadRecord> = {
     if (message.digestOnly !== false) {
       obj.digestOnly = message.digestOnly;
     }
+    if (message.repair !== undefined) {
+      obj.repair = message.repair;
+    }
     return obj;
   },
 
@@ -3122,6 +3404,7 @@ export const ReadRecord: MessageFns<ReadRecord> = {
     const message = createBaseReadRecord();
     message.key = object.key ?? noBytes;
     message.digestOnly = object.digestOnly ?? false;
+    message.repair = object.repair ?? undefined;
     return message;
   },
 };
@@ -3263,14 +3546,290 @@ export const MergeRecord: MessageFns<MergeRecord> = {
   },
 };
 
+function createBaseRelayRecord(): RelayRecord {
+  return { key: noBytes, record: noBytes, sync: false, wanted: 0 };
+}
+
+export const RelayRecord: MessageFns<RelayRecord> = {
+  encode(message: RelayRecord, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.record.length !== 0) {
+      writer.uint32(18).bytes(message.record);
+    }
+    if (message.sync !== false) {
+      writer.uint32(24).bool(message.sync);
+    }
+    if (message.wanted !== 0) {
+      writer.uint32(32).uint32(message.wanted);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RelayRecord {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelayRecord();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.record = reader.bytes();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.sync = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.wanted = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RelayRecord {
+    return {
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      record: isSet(object.record) ? bytesFromBase64(object.record) : noBytes,
+      sync: isSet(object.sync) ? globalThis.Boolean(object.sync) : false,
+      wanted: isSet(object.wanted) ? globalThis.Number(object.wanted) : 0,
+    };
+  },
+
+  toJSON(message: RelayRecord): unknown {
+    const obj: any = {};
+    if (message.key.length !== 0) {
+      obj.key = base64FromBytes(message.key);
+    }
+    if (message.record.length !== 0) {
+      obj.record = base64FromBytes(message.record);
+    }
+    if (message.sync !== false) {
+      obj.sync = message.sync;
+    }
+    if (message.wanted !== 0) {
+      obj.wanted = Math.round(message.wanted);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RelayRecord>): RelayRecord {
+    return RelayRecord.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RelayRecord>): RelayRecord {
+    const message = createBaseRelayRecord();
+    message.key = object.key ?? noBytes;
+    message.record = object.record ?? noBytes;
+    message.sync = object.sync ?? false;
+    message.wanted = object.wanted ?? 0;
+    return message;
+  },
+};
+
+function createBaseRecordRelayed(): RecordRelayed {
+  return { replicas: [] };
+}
+
+export const RecordRelayed: MessageFns<RecordRelayed> = {
+  encode(message: RecordRelayed, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.replicas) {
+      RelayedCopy.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RecordRelayed {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRecordRelayed();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.replicas.push(RelayedCopy.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RecordRelayed {
+    return {
+      replicas: globalThis.Array.isArray(object?.replicas)
+        ? object.replicas.map((e: any) => RelayedCopy.fromJSON(e))
+        : [],
+    };
+  },
+
+  toJSON(message: RecordRelayed): unknown {
+    const obj: any = {};
+    if (message.replicas?.length) {
+      obj.replicas = message.replicas.map((e) => RelayedCopy.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RecordRelayed>): RecordRelayed {
+    return RecordRelayed.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RecordRelayed>): RecordRelayed {
+    const message = createBaseRecordRelayed();
+    message.replicas = object.replicas?.map((e) => RelayedCopy.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseRelayedCopy(): RelayedCopy {
+  return { node: "", synced: false };
+}
+
+export const RelayedCopy: MessageFns<RelayedCopy> = {
+  encode(message: RelayedCopy, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.synced !== false) {
+      writer.uint32(16).bool(message.synced);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RelayedCopy {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRelayedCopy();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.synced = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): RelayedCopy {
+    return {
+      node: isSet(object.node) ? globalThis.String(object.node) : "",
+      synced: isSet(object.synced) ? globalThis.Boolean(object.synced) : false,
+    };
+  },
+
+  toJSON(message: RelayedCopy): unknown {
+    const obj: any = {};
+    if (message.node !== "") {
+      obj.node = message.node;
+    }
+    if (message.synced !== false) {
+      obj.synced = message.synced;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<RelayedCopy>): RelayedCopy {
+    return RelayedCopy.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<RelayedCopy>): RelayedCopy {
+    const message = createBaseRelayedCopy();
+    message.node = object.node ?? "";
+    message.synced = object.synced ?? false;
+    return message;
+  },
+};
+
 function createBaseForwardedOperation(): ForwardedOperation {
-  return { operation: noBytes };
+  return { operation: noBytes, region: undefined };
 }
 
 export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   encode(message: ForwardedOperation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.operation.length !== 0) {
       writer.uint32(10).bytes(message.operation);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(18).string(message.region);
     }
     return writer;
   },
@@ -3296,6 +3855,14 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
             message.operation = reader.bytes();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3309,13 +3876,19 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   },
 
   fromJSON(object: any): ForwardedOperation {
-    return { operation: isSet(object.operation) ? bytesFromBase64(object.operation) : noBytes };
+    return {
+      operation: isSet(object.operation) ? bytesFromBase64(object.operation) : noBytes,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+    };
   },
 
   toJSON(message: ForwardedOperation): unknown {
     const obj: any = {};
     if (message.operation.length !== 0) {
       obj.operation = base64FromBytes(message.operation);
+    }
+    if (message.region !== undefined) {
+      obj.region = message.region;
     }
     return obj;
   },
@@ -3326,6 +3899,7 @@ export const ForwardedOperation: MessageFns<ForwardedOperation> = {
   fromPartial(object: DeepPartial<ForwardedOperation>): ForwardedOperation {
     const message = createBaseForwardedOperation();
     message.operation = object.operation ?? noBytes;
+    message.region = object.region ?? undefined;
     return message;
   },
 };
@@ -4737,6 +5311,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "memberHealth":
         writer.uint32(154).bytes(message.reply.value);
         break;
+      case "relayed":
+        RecordRelayed.encode(message.reply.value, writer.uint32(202).fork()).join();
+        break;
+      case "barrierProgress":
+        BarrierProgress.encode(message.reply.value, writer.uint32(210).fork()).join();
+        break;
     }
     return writer;
   },
@@ -4906,6 +5486,22 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "memberHealth", value: reader.bytes() };
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.reply = { $case: "relayed", value: RecordRelayed.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 26: {
+            if (tag !== 210) {
+              break;
+            }
+
+            message.reply = { $case: "barrierProgress", value: BarrierProgress.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4985,6 +5581,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "memberHealth", value: bytesFromBase64(object.memberHealth) }
         : isSet(object.member_health)
         ? { $case: "memberHealth", value: bytesFromBase64(object.member_health) }
+        : isSet(object.relayed)
+        ? { $case: "relayed", value: RecordRelayed.fromJSON(object.relayed) }
+        : isSet(object.barrierProgress)
+        ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrierProgress) }
+        : isSet(object.barrier_progress)
+        ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrier_progress) }
         : undefined,
     };
   },
@@ -5030,6 +5632,10 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.followedChanges = FollowedChanges.toJSON(message.reply.value);
     } else if (message.reply?.$case === "memberHealth") {
       obj.memberHealth = base64FromBytes(message.reply.value);
+    } else if (message.reply?.$case === "relayed") {
+      obj.relayed = RecordRelayed.toJSON(message.reply.value);
+    } else if (message.reply?.$case === "barrierProgress") {
+      obj.barrierProgress = BarrierProgress.toJSON(message.reply.value);
     }
     return obj;
   },
@@ -5149,6 +5755,18 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         }
         break;
       }
+      case "relayed": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "relayed", value: RecordRelayed.fromPartial(object.reply.value) };
+        }
+        break;
+      }
+      case "barrierProgress": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "barrierProgress", value: BarrierProgress.fromPartial(object.reply.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -5165,6 +5783,8 @@ function createBaseFollowChanges(): FollowChanges {
     waitMs: 0,
     partition: 0,
     after: noBytes,
+    region: undefined,
+    quorum: undefined,
   };
 }
 
@@ -5196,6 +5816,12 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     }
     if (message.after.length !== 0) {
       writer.uint32(74).bytes(message.after);
+    }
+    if (message.region !== undefined) {
+      writer.uint32(82).string(message.region);
+    }
+    if (message.quorum !== undefined) {
+      writer.uint32(88).int32(message.quorum);
     }
     return writer;
   },
@@ -5285,6 +5911,22 @@ export const FollowChanges: MessageFns<FollowChanges> = {
             message.after = reader.bytes();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.region = reader.string();
+            continue;
+          }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.quorum = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5312,6 +5954,8 @@ export const FollowChanges: MessageFns<FollowChanges> = {
         : 0,
       partition: isSet(object.partition) ? globalThis.Number(object.partition) : 0,
       after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
+      region: isSet(object.region) ? globalThis.String(object.region) : undefined,
+      quorum: isSet(object.quorum) ? followChanges_QuorumFromJSON(object.quorum) : undefined,
     };
   },
 
@@ -5344,6 +5988,12 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     if (message.after.length !== 0) {
       obj.after = base64FromBytes(message.after);
     }
+    if (message.region !== undefined) {
+      obj.region = message.region;
+    }
+    if (message.quorum !== undefined) {
+      obj.quorum = followChanges_QuorumToJSON(message.quorum);
+    }
     return obj;
   },
 
@@ -5361,6 +6011,8 @@ export const FollowChanges: MessageFns<FollowChanges> = {
     message.waitMs = object.waitMs ?? 0;
     message.partition = object.partition ?? 0;
     message.after = object.after ?? noBytes;
+    message.region = object.region ?? undefined;
+    message.quorum = object.quorum ?? undefined;
     return message;
   },
 };
@@ -6749,7 +7401,14 @@ export const HintKept: MessageFns<HintKept> = {
 };
 
 function createBaseTreeHashes(): TreeHashes {
-  return { ready: false, hashes: noBytes, log: undefined, logPosition: undefined };
+  return {
+    ready: false,
+    hashes: noBytes,
+    log: undefined,
+    logPosition: undefined,
+    syncing: undefined,
+    replaying: undefined,
+  };
 }
 
 export const TreeHashes: MessageFns<TreeHashes> = {
@@ -6765,6 +7424,12 @@ export const TreeHashes: MessageFns<TreeHashes> = {
     }
     if (message.logPosition !== undefined) {
       writer.uint32(32).uint64(message.logPosition);
+    }
+    if (message.syncing !== undefined) {
+      writer.uint32(40).bool(message.syncing);
+    }
+    if (message.replaying !== undefined) {
+      writer.uint32(48).bool(message.replaying);
     }
     return writer;
   },
@@ -6814,6 +7479,22 @@ export const TreeHashes: MessageFns<TreeHashes> = {
             message.logPosition = longToNumber(reader.uint64());
             continue;
           }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.syncing = reader.bool();
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.replaying = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6836,6 +7517,8 @@ export const TreeHashes: MessageFns<TreeHashes> = {
         : isSet(object.log_position)
         ? globalThis.Number(object.log_position)
         : undefined,
+      syncing: isSet(object.syncing) ? globalThis.Boolean(object.syncing) : undefined,
+      replaying: isSet(object.replaying) ? globalThis.Boolean(object.replaying) : undefined,
     };
   },
 
@@ -6853,6 +7536,12 @@ export const TreeHashes: MessageFns<TreeHashes> = {
     if (message.logPosition !== undefined) {
       obj.logPosition = Math.round(message.logPosition);
     }
+    if (message.syncing !== undefined) {
+      obj.syncing = message.syncing;
+    }
+    if (message.replaying !== undefined) {
+      obj.replaying = message.replaying;
+    }
     return obj;
   },
 
@@ -6865,6 +7554,272 @@ export const TreeHashes: MessageFns<TreeHashes> = {
     message.hashes = object.hashes ?? noBytes;
     message.log = object.log ?? undefined;
     message.logPosition = object.logPosition ?? undefined;
+    message.syncing = object.syncing ?? undefined;
+    message.replaying = object.replaying ?? undefined;
+    return message;
+  },
+};
+
+function createBaseBarrierStep(): BarrierStep {
+  return { step: 0, id: 0, without: [] };
+}
+
+export const BarrierStep: MessageFns<BarrierStep> = {
+  encode(message: BarrierStep, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.step !== 0) {
+      writer.uint32(8).int32(message.step);
+    }
+    if (message.id !== 0) {
+      writer.uint32(17).fixed64(message.id);
+    }
+    for (const v of message.without) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BarrierStep {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBarrierStep();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.step = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.id = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.without.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BarrierStep {
+    return {
+      step: isSet(object.step) ? barrierStep_StepFromJSON(object.step) : 0,
+      id: isSet(object.id) ? globalThis.Number(object.id) : 0,
+      without: globalThis.Array.isArray(object?.without) ? object.without.map((e: any) => globalThis.String(e)) : [],
+    };
+  },
+
+  toJSON(message: BarrierStep): unknown {
+    const obj: any = {};
+    if (message.step !== 0) {
+      obj.step = barrierStep_StepToJSON(message.step);
+    }
+    if (message.id !== 0) {
+      obj.id = Math.round(message.id);
+    }
+    if (message.without?.length) {
+      obj.without = message.without;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<BarrierStep>): BarrierStep {
+    return BarrierStep.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BarrierStep>): BarrierStep {
+    const message = createBaseBarrierStep();
+    message.step = object.step ?? 0;
+    message.id = object.id ?? 0;
+    message.without = object.without?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseBarrierProgress(): BarrierProgress {
+  return { done: false, replicaId: 0, generation: 0, waitsFor: "", unreachable: [], keysRepaired: 0 };
+}
+
+export const BarrierProgress: MessageFns<BarrierProgress> = {
+  encode(message: BarrierProgress, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.done !== false) {
+      writer.uint32(8).bool(message.done);
+    }
+    if (message.replicaId !== 0) {
+      writer.uint32(17).fixed64(message.replicaId);
+    }
+    if (message.generation !== 0) {
+      writer.uint32(25).fixed64(message.generation);
+    }
+    if (message.waitsFor !== "") {
+      writer.uint32(34).string(message.waitsFor);
+    }
+    for (const v of message.unreachable) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.keysRepaired !== 0) {
+      writer.uint32(48).uint64(message.keysRepaired);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BarrierProgress {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBarrierProgress();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.done = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.replicaId = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.generation = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.waitsFor = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.unreachable.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.keysRepaired = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BarrierProgress {
+    return {
+      done: isSet(object.done) ? globalThis.Boolean(object.done) : false,
+      replicaId: isSet(object.replicaId)
+        ? globalThis.Number(object.replicaId)
+        : isSet(object.replica_id)
+        ? globalThis.Number(object.replica_id)
+        : 0,
+      generation: isSet(object.generation) ? globalThis.Number(object.generation) : 0,
+      waitsFor: isSet(object.waitsFor)
+        ? globalThis.String(object.waitsFor)
+        : isSet(object.waits_for)
+        ? globalThis.String(object.waits_for)
+        : "",
+      unreachable: globalThis.Array.isArray(object?.unreachable)
+        ? object.unreachable.map((e: any) => globalThis.String(e))
+        : [],
+      keysRepaired: isSet(object.keysRepaired)
+        ? globalThis.Number(object.keysRepaired)
+        : isSet(object.keys_repaired)
+        ? globalThis.Number(object.keys_repaired)
+        : 0,
+    };
+  },
+
+  toJSON(message: BarrierProgress): unknown {
+    const obj: any = {};
+    if (message.done !== false) {
+      obj.done = message.done;
+    }
+    if (message.replicaId !== 0) {
+      obj.replicaId = Math.round(message.replicaId);
+    }
+    if (message.generation !== 0) {
+      obj.generation = Math.round(message.generation);
+    }
+    if (message.waitsFor !== "") {
+      obj.waitsFor = message.waitsFor;
+    }
+    if (message.unreachable?.length) {
+      obj.unreachable = message.unreachable;
+    }
+    if (message.keysRepaired !== 0) {
+      obj.keysRepaired = Math.round(message.keysRepaired);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<BarrierProgress>): BarrierProgress {
+    return BarrierProgress.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BarrierProgress>): BarrierProgress {
+    const message = createBaseBarrierProgress();
+    message.done = object.done ?? false;
+    message.replicaId = object.replicaId ?? 0;
+    message.generation = object.generation ?? 0;
+    message.waitsFor = object.waitsFor ?? "";
+    message.unreachable = object.unreachable?.map((e) => e) || [];
+    message.keysRepaired = object.keysRepaired ?? 0;
     return message;
   },
 };
