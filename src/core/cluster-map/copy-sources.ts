@@ -18,8 +18,6 @@ export interface CopyRequest {
    * depends on its responses.
    */
   readonly isUrgent: boolean;
-  /** With regions, a partition's classes may have no replica in common, so the copy uses as many sources as it needs. */
-  readonly hasRegions?: boolean;
 }
 
 export interface ReachableNodes {

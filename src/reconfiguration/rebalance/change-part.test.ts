@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { copySources } from '../../core/cluster-map/copy-sources.ts';
 import { type NodeId, nodeId, partitionId } from '../../core/identity.ts';
 import { ownerClass } from '../../core/layout/owner-class.ts';
 import type { ClusterLayout } from '../../layout/cluster-layout.ts';
@@ -19,6 +20,9 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
   const lost: ReturnType<typeof nodeId>[] = [];
   const hints: { for: NodeId | undefined } = { for: undefined };
   const partitions = [5];
+  /** The current replicas of each class whose copy was requested. */
+  const sources: (readonly NodeId[])[] = [];
+  const replicasOf = new Map([[replication, oldNodes]]);
   const layout = {
     version: 1,
     step: undefined as ChangeStep | undefined,
@@ -27,9 +31,13 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     region,
     regionOf: (node: string) => region && (node < 'u' ? 'eu' : 'us'),
     map: { present: { members: [] }, change: { without: lost } },
-    classNumbers: [replication],
-    changedPartitions: () => {
-      const [old, next] = [nodes(oldNodes), nodes(nextNodes)];
+    get classNumbers() {
+      return [...replicasOf.keys()];
+    },
+    isComing: () => true,
+    placementFor: (each: number) => ({ homes: () => nodes(replicasOf.get(each) ?? '') }),
+    changedPartitions: (each: number) => {
+      const [old, next] = [nodes(replicasOf.get(each) ?? ''), nodes(nextNodes)];
       const isDecided = layout.step === 'tidy';
       const [present, other] = isDecided ? [next, old] : [old, next];
       if (layout.step === undefined) return [];
@@ -46,7 +54,8 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     log: silentLogger(),
     layout: layout as unknown as ClusterLayout,
     store: { identity: identity as unknown as IdentityStore, flush: async () => void did.push('flush') },
-    copyPartitions: async ({ missing, counts }) => {
+    copyPartitions: async ({ missing, counts, ownersOf }) => {
+      sources.push(...ownersOf(partitionId(5)));
       did.push(`copy ${[...missing].join()}`);
       counts.partitionsDone += missing.size;
       missing.clear();
@@ -80,6 +89,8 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     lost,
     hints,
     partitions,
+    sources,
+    replicasOf,
     async adopt(step: ChangeStep | undefined) {
       did.length = 0;
       layout.version++;
@@ -173,6 +184,21 @@ test('skips a partition whose replicas are all lost', async () => {
   expect(await node.adopt('copy')).toEqual(['flush']);
   expect(node.part.progress.done).toBe(true);
 });
+
+test.each([
+  ['one class had no other replicas', 'ab', 'u'],
+  ['the classes had only those in common', 'abv', 'uv'],
+])(
+  'copies from the surviving replicas if lost ones stored every class, and %s',
+  async (_, other, expected) => {
+    const node = partOf('w', 256, ['abu', 'uw'], 'us');
+    node.replicasOf.set(257, other);
+    node.lost.push(...nodes('ab'));
+    await node.adopt('copy');
+    const peers = { isUp: (id: NodeId) => !node.lost.includes(id), latencyMs: () => 1 };
+    expect(copySources(node.sources, peers, partitionId(0))).toEqual(nodes(expected));
+  },
+);
 
 test('skips exchanges with a member that was declared lost', async () => {
   const node = partOf('d');

@@ -206,13 +206,15 @@ export class ChangePart implements BackgroundService {
     this.#waitsFor = 'copying';
     if (mustRaiseEpochFloor(plan)) await store.identity.epochs.raiseFloor();
     plan.isEpochFloorRaised = true;
+    // Leave out the lost replicas, or the copy would wait for them forever if only they have all of a partition's classes.
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       layout.classNumbers
         .filter((ownerClass) => layout.isComing(ownerClass, partition, self))
-        .map((ownerClass) => layout.placementFor(ownerClass).homes(partition));
+        .map((ownerClass) => layout.placementFor(ownerClass).homes(partition))
+        .map((replicas) => replicas.filter((node) => !this.#lost.includes(node)))
+        .filter((replicas) => replicas.length > 0);
     const isUrgent = !layout.map.present.members.some(({ id }) => id === self);
-    const hasRegions = layout.region !== undefined;
-    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent, hasRegions }, signal);
+    return await copyPartitions({ missing, counts: this.#counts, ownersOf, isUrgent }, signal);
   }
 
   /** Returns true if all of the phase's exchanges have succeeded. Skips those that already succeeded under this map. */

@@ -18,9 +18,15 @@ class Copying {
   readonly counts: CopyCounts = { partitionsDone: 0, records: 0, bytes: 0 };
   readonly missing: Set<PartitionId>;
   readonly stop = new AbortController();
-  readonly layout = { partitions: 64, ownerClassOf: () => undefined, version: 2, newest: 2 };
+  readonly layout = {
+    partitions: 64,
+    ownerClassOf: () => undefined,
+    version: 2,
+    newest: 2,
+    region: undefined as string | undefined,
+  };
   readonly sources = new Set<NodeId>();
-  placement: Pick<CopyRequest, 'ownersOf' | 'hasRegions'> = { ownersOf: () => [[n1, n2]] };
+  ownersOf: CopyRequest['ownersOf'] = () => [[n1, n2]];
   readonly #records: number;
 
   constructor(partitions: number, records: number) {
@@ -72,7 +78,7 @@ class Copying {
     const request = {
       missing: this.missing,
       counts: this.counts,
-      ...this.placement,
+      ownersOf: this.ownersOf,
       isUrgent: true,
     };
     return new PartitionCopy(dependencies, request, this.stop.signal).run();
@@ -142,7 +148,8 @@ test('a disk failure ends the copy', async () => {
 test('with regions, copies from a second source only the classes that the first one lacks', async () => {
   const n3 = nodeId('n3');
   const copying = new Copying(1, 10);
-  copying.placement = { ownersOf: () => [[n1, n2], [n1], [n3]], hasRegions: true };
+  copying.layout.region = 'eu';
+  copying.ownersOf = () => [[n1, n2], [n1], [n3]];
   expect(await copying.run()).toBe(true);
   expect([...copying.sources]).toEqual([n1, n3]);
 });

@@ -15,7 +15,7 @@ import { CopiedRecords, type CopiedRecordsDependencies } from './copied-records.
 import { CopyPace, type CopyPaceDependencies } from './copy-pace.ts';
 
 export interface PartitionCopyDependencies extends CopiedRecordsDependencies, CopyPaceDependencies {
-  readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf' | 'version' | 'newest'>;
+  readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf' | 'version' | 'newest' | 'region'>;
   readonly peers: {
     readonly clientCallsServed: number;
     background(node: NodeId): Pick<PeerLink, 'call'>;
@@ -73,15 +73,17 @@ export class PartitionCopy {
 
   /** `left` has the replica set of each class that is left to copy. By default, that is every incoming class. */
   async #copy(partition: PartitionId, left?: readonly (readonly NodeId[])[]): Promise<boolean> {
-    const { trees, peers } = this.#deps;
+    const { layout, trees, peers } = this.#deps;
     // Build the trees first, because doing so after the copy would reread all copied records.
     if (trees.treesOf(partition) === undefined) await trees.rebuild(partition);
     const owners = left ?? this.#request.ownersOf(partition);
     // After switching to another source, start again from the first key. The new source may have records that the last one lacked.
     for (const source of copySources(owners, peers, partition)) {
       if (await this.#copyFrom(source, partition)) {
-        const rest = this.#request.hasRegions ? owners.filter((replicas) => !replicas.includes(source)) : [];
-        // The copy is optional, so leave a class to anti-entropy if none of its replicas is up. They may all be lost.
+        // With regions, a partition's classes may have no replica in common, so the copy uses as many sources as it needs.
+        const rest =
+          layout.region === undefined ? [] : owners.filter((replicas) => !replicas.includes(source));
+        // The copy is optional, so leave a class to anti-entropy if none of its replicas is up.
         if (rest.length > 0) await this.#copy(partition, rest);
         return !this.#isOver || rest.length === 0;
       }
