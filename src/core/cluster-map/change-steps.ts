@@ -17,6 +17,7 @@ import {
   type LayoutChange,
   membersOf,
 } from './cluster-map.ts';
+import { withdrawnField } from './region-copies.ts';
 import { settledAfter } from './settled-stores.ts';
 
 /** A map whose voters have not yet been chosen by `chooseVoters`. */
@@ -53,7 +54,12 @@ export function beginChange(
     step === undefined || step === 'copy',
     'a change can only start when none is in progress, or replace one in the copy phase',
   );
-  const change = { step: 'copy', other: next, ...withoutField([...without, ...lost.nodes]) } as const;
+  const change: LayoutChange = {
+    step: 'copy',
+    other: next,
+    ...withoutField([...without, ...lost.nodes]),
+    ...(map.change && withdrawnField(map.change, next)),
+  };
   return followedBy(map, { present: map.present, change, lost: lostWith(map, lost.stores) });
 }
 
@@ -67,7 +73,7 @@ export function abortChange(
   const unneeded = withoutField([...(change.without ?? []), ...lost.nodes]);
   return followedBy(map, {
     present,
-    change: { step: 'tidy', other: change.other, ...unneeded },
+    change: { ...change, step: 'tidy', ...unneeded },
     lost: lostWith(map, lost.stores),
   });
 }

@@ -35,6 +35,8 @@ export interface LayoutChange {
   readonly other: Arrangement;
   /** Members that were declared lost. No phase waits for them. */
   readonly without?: readonly NodeId[];
+  /** The buckets that a replaced plan was copying to a region where the current plan gives them no copies. */
+  readonly withdrawn?: readonly string[];
 }
 
 /** A vote belongs to a store, not to a node. A node with an empty disk has a new store and can't vote. */

@@ -10,7 +10,13 @@ import {
   replicationOf,
   undersizedRegion,
 } from '../layout/regions.ts';
-import { type Arrangement, type ClusterMap, type MapMember, targetOf } from './cluster-map.ts';
+import {
+  type Arrangement,
+  type ClusterMap,
+  type LayoutChange,
+  type MapMember,
+  targetOf,
+} from './cluster-map.ts';
 
 /** Returns the bucket with new copies. A linearizable bucket keeps its leaders in their region if it still has copies there. */
 export function withCopies(bucket: Bucket, copies: RegionCopies): Bucket {
@@ -75,7 +81,17 @@ export function firstRegionOf(map: Pick<ClusterMap, 'present' | 'change' | 'firs
   return copies.sort(([, a], [, b]) => b - a)[0]?.[0] as string;
 }
 
-/** In the cleanup phase, returns the buckets that the region stored or was copying, but has no copies of anymore. */
+/** Builds the `withdrawn` field for a change that replaces `replaced`. The field is omitted if it would be empty. */
+export function withdrawnField(replaced: LayoutChange, next: Arrangement): Pick<LayoutChange, 'withdrawn'> {
+  const later = new Map(next.buckets.map(({ name, copies }) => [name, copies]));
+  const shrunk = replaced.other.buckets.filter(({ name, copies = {} }) =>
+    Object.keys(copies).some((region) => later.get(name)?.[region] === undefined),
+  );
+  const names = new Set([...(replaced.withdrawn ?? []), ...shrunk.map(({ name }) => name)]);
+  return names.size === 0 ? {} : { withdrawn: [...names].sort() };
+}
+
+/** In the cleanup phase, returns the buckets that the region may have stored or copied, but has no copies of anymore. */
 export function bucketsLeaving(
   { present, change }: Pick<ClusterMap, 'present' | 'change'>,
   region: string,
@@ -83,5 +99,6 @@ export function bucketsLeaving(
   const namesIn = (buckets: readonly Bucket[] = []): readonly string[] =>
     buckets.filter(({ copies }) => copies?.[region] !== undefined).map(({ name }) => name);
   const kept = namesIn(present.buckets);
-  return namesIn(change?.other.buckets).filter((name) => !kept.includes(name));
+  const former = new Set([...(change?.withdrawn ?? []), ...namesIn(change?.other.buckets)]);
+  return [...former].filter((name) => !kept.includes(name));
 }

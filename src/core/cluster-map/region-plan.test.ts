@@ -89,14 +89,17 @@ function changed(change: BucketChange): ClusterMap {
 }
 
 function finished(map: ClusterMap): ClusterMap {
-  if (map.change === undefined) return map;
+  return map.change === undefined ? map : finished(stepped(map));
+}
+
+function stepped(map: ClusterMap): ClusterMap {
   const report = { number: map.number, store: 0, done: true, waitsFor: '', settledEpoch: 0, droppedUpTo: 0 };
   const reports = new Map(
     membersOf(map).map(({ id }, at) => [id, { ...report, store: 100 * map.number + at }]),
   );
   const step = nextStepOf(map, { reports, awayMs: () => 0 });
   if (step.kind === 'wait') throw new Error(step.for.join());
-  return finished(decided(step.map));
+  return decided(step.map);
 }
 
 /** Returns each bucket's class and copies. */
@@ -176,6 +179,14 @@ describe('adding a region', () => {
       [],
     ]);
     expect(placesIn(finished(aborted).present)).toMatchObject({ carts: '256 eu=3', default: '257 eu=3' });
+  });
+
+  test('cleans up a bucket that only a replaced plan was copying to the region', () => {
+    const revised = started(adding, { copies: { carts: { eu: 3 }, default: both }, level: 'quorum' });
+    const again = started(revised, { weights: { u1: 2 } });
+    const aborted = decided(abortChange(again, nobody));
+    expect(['us', 'eu'].map((region) => bucketsLeaving(aborted, region))).toEqual([['carts', 'default'], []]);
+    expect(bucketsLeaving(stepped(stepped(again)), 'us')).toEqual(['carts']);
   });
 
   test('says so if the region gets no copies', () => {
