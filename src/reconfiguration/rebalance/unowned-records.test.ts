@@ -1,6 +1,10 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { parseConfig } from '../../config/parse-config.ts';
+import { partitionId } from '../../core/identity.ts';
+import { replicationOf } from '../../core/layout/regions.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
+import { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { UnownedRecords } from './unowned-records.ts';
 
@@ -58,3 +62,59 @@ test('stops early on abort and propagates disk errors', async () => {
   const { records } = recordsOf(1_000, () => Promise.reject(new Error('the disk')));
   await expect(records.drop(new AbortController().signal)).rejects.toThrow('the disk');
 });
+
+test.each([
+  ['carts', []],
+  ['locks', [0]],
+])(
+  'a node that missed the move of %s to another region drops only that bucket',
+  async (moved, promisesGone) => {
+    const text = `
+    node: e1
+    cluster: { partitions: 64 }
+    members: [{ id: e1, host: a, region: eu }, { id: u1, host: b, region: us }]
+    buckets: [{ name: carts }, { name: locks, conflict_policy: linearizable }]`;
+    const { config } = parseConfig({ file: { name: 'test', text } });
+    // Naming a region leaves all buckets with the same replication factor in one class.
+    const shared = config.buckets.map((bucket) => ({ ...bucket, ownerClass: 1 }));
+    const layout = new ClusterLayout({ ...config, buckets: shared }, await loadHash64());
+    const did = {
+      cleared: new Set<unknown>(),
+      emptied: new Set<string>(),
+      promises: [] as number[],
+      purged: [''],
+    };
+    const store = {
+      records: { clear: async (_: number, bucket?: string) => did.cleared.add(bucket) },
+      tombstones: { forget: async () => {} },
+      promises: {
+        partitionsOf: () => [partitionId(0)],
+        remove: async ({ partition }: { partition: number }) => did.promises.push(partition),
+      },
+      flush: async () => {},
+      purgeValues: async (purged: string[]) => Object.assign(did, { purged }),
+    };
+    const records = new UnownedRecords({
+      env: new FakeEnv(),
+      layout,
+      store: store as unknown as DataStore,
+      trees: {
+        emptied: (_, classes, remove, isPartial) => {
+          did.emptied.add(`${classes.length} classes, partial: ${isPartial}`);
+          return remove();
+        },
+      },
+      recordCache: { forget: async () => {} },
+    });
+    const buckets = shared.map((each) =>
+      each.name === moved ? { ...each, ...replicationOf({ us: 1 }) } : each,
+    );
+    await records.dropMissed({ ...layout.map, number: 9, present: { ...layout.map.present, buckets } });
+    expect(did).toEqual({
+      cleared: new Set([moved]),
+      emptied: new Set(['0 classes, partial: true']),
+      promises: promisesGone,
+      purged: [moved],
+    });
+  },
+);

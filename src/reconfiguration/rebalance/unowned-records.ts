@@ -1,11 +1,13 @@
 /** Drops the records that this node no longer owns. */
 
 import { mustDropBeforeAdopting } from '../../core/cluster-map/change-duties.ts';
-import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
 import { bucketsLeaving } from '../../core/cluster-map/region-copies.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
+import type { Bucket } from '../../core/layout/bucket.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { replicationText } from '../../core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { forEachConcurrently, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
@@ -21,6 +23,7 @@ export interface UnownedRecordsDependencies {
       partition: PartitionId,
       classes: readonly OwnerClass[],
       remove: () => Promise<void>,
+      isPartial: boolean,
     ): Promise<void>;
   };
   readonly recordCache: {
@@ -29,6 +32,9 @@ export interface UnownedRecordsDependencies {
 }
 
 type Owns = (ownerClass: OwnerClass, partition: PartitionId) => boolean;
+
+/** For each partition, the buckets to drop although the node keeps other buckets of their class. */
+type SplitOff = ReadonlyMap<PartitionId, readonly Bucket[]>;
 
 /** The number of partitions to clear concurrently. Clearing a partition mostly waits for the disk. */
 const concurrency = 16;
@@ -46,7 +52,7 @@ export class UnownedRecords {
     const partitions = Array.from({ length: layout.partitions }, (_, id) => partitionId(id));
     const owns: Owns = (ownerClass, partition) =>
       layout.placementFor(ownerClass).isReplica(partition, layout.self.id);
-    const dropped = this.#drop(partitions, owns, signal);
+    const dropped = this.#drop(partitions, owns, new Map(), signal);
     // Ordinary collection may never rewrite a value file, but a bucket that leaves a region must also leave its disks.
     const gone = layout.region === undefined ? [] : bucketsLeaving(layout.map, layout.region);
     return gone.length === 0 ? dropped : dropped.then(() => this.#deps.store.purgeValues(gone, signal));
@@ -63,44 +69,90 @@ export class UnownedRecords {
     const held = layout.classNumbers.flatMap((ownerClass) =>
       layout.heldPartitions(ownerClass, layout.self.id).filter((partition) => !keeps(ownerClass, partition)),
     );
-    if (held.length === 0) return false;
+    const splitOff = hasRegions(map) ? this.#splitOff(map, keeps) : new Map();
+    if (held.length === 0 && splitOff.size === 0) return false;
     // Wait for pending records to reach the disk.
     await store.flush();
     // Finish the deletion even during shutdown, because no later cleanup would find these records.
-    await this.#drop(new Set(held), keeps);
+    await this.#drop(new Set([...held, ...splitOff.keys()]), keeps, splitOff);
     await store.flush();
+    const change = { step: 'tidy', other: layout.map.present } as const;
+    const gone = layout.region === undefined ? [] : bucketsLeaving({ ...map, change }, layout.region);
+    if (gone.length > 0) await store.purgeValues(gone, new AbortController().signal);
     return true;
   }
 
-  async #drop(partitions: Iterable<PartitionId>, owns: Owns, signal?: AbortSignal): Promise<void> {
+  /** The maps that this node missed may have split a class, and moved only some of its buckets to other nodes. */
+  #splitOff(map: ClusterMap, keeps: Owns): SplitOff {
+    const { layout } = this.#deps;
+    const splitOff = new Map<PartitionId, readonly Bucket[]>();
+    const classes = Map.groupBy(map.present.buckets, ({ name }) => layout.ownerClassOf(name));
+    for (const [ownerClass, ofClass] of classes) {
+      const parts = Map.groupBy(ofClass, replicationText);
+      if (ownerClass === undefined || parts.size === 1) continue;
+      for (const buckets of parts.values()) {
+        const keepsPart = layout.keepsUnder({ ...map, present: { ...map.present, buckets } });
+        for (const partition of layout.heldPartitions(ownerClass, layout.self.id)) {
+          if (keeps(ownerClass, partition) && !keepsPart(ownerClass, partition))
+            splitOff.set(partition, [...(splitOff.get(partition) ?? []), ...buckets]);
+        }
+      }
+    }
+    return splitOff;
+  }
+
+  async #drop(
+    partitions: Iterable<PartitionId>,
+    owns: Owns,
+    splitOff: SplitOff,
+    signal?: AbortSignal,
+  ): Promise<void> {
     const { env, layout, store, recordCache } = this.#deps;
     const isGone = (recordKey: Uint8Array): boolean => {
-      const ownerClass = layout.ownerClassOf(bucketNameOf(recordKey));
+      const bucket = bucketNameOf(recordKey);
+      const ownerClass = layout.ownerClassOf(bucket);
       if (ownerClass === undefined) return false;
-      return !owns(ownerClass, partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions));
+      const partition = partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions);
+      return (
+        !owns(ownerClass, partition) || (splitOff.get(partition) ?? []).some(({ name }) => name === bucket)
+      );
     };
+    // All linearizable buckets of a class move together.
+    const isPromiseGone = (ownerClass: OwnerClass, partition: PartitionId): boolean =>
+      !owns(ownerClass, partition) ||
+      (splitOff.get(partition) ?? []).some(
+        ({ name, conflictPolicy }) =>
+          conflictPolicy === 'linearizable' && layout.ownerClassOf(name) === ownerClass,
+      );
     await store.tombstones.forget(isGone, signal);
-    await forEachConcurrently(partitions, concurrency, (partition) => this.#clear(partition, owns), signal);
+    await forEachConcurrently(
+      partitions,
+      concurrency,
+      (partition) => this.#clear(partition, owns, splitOff.get(partition)),
+      signal,
+    );
     // Dropping the Paxos promises is safe. If this node regains the partition, it relearns them from the partition's replicas.
     for (const ownerClass of layout.classNumbers) {
       for (const partition of store.promises.partitionsOf(ownerClass))
-        if (!owns(ownerClass, partition)) await store.promises.remove({ ownerClass, partition });
+        if (isPromiseGone(ownerClass, partition)) await store.promises.remove({ ownerClass, partition });
     }
     // Evict the cached records, or they would reappear if this node regained their keys.
     await recordCache.forget(isGone, () => yieldToEventLoop(env.timers));
   }
 
   /** Deletes unowned records. Deleted buckets are left for `DroppedBuckets` to handle, unless the whole partition is cleared. */
-  async #clear(partition: PartitionId, owns: Owns): Promise<void> {
+  async #clear(partition: PartitionId, owns: Owns, splitOff: readonly Bucket[] = []): Promise<void> {
     const { layout, store, trees } = this.#deps;
     const unowned = layout.classNumbers.filter((ownerClass) => !owns(ownerClass, partition));
-    if (unowned.length === 0) return;
+    if (unowned.length === 0 && splitOff.length === 0) return;
     const buckets = [...layout.classes].filter(([, ownerClass]) => unowned.includes(ownerClass));
     const ownsNothing = buckets.length === layout.classes.size;
-    await trees.emptied(partition, unowned, async () => {
+    const remove = async (): Promise<void> => {
       // Removing one range is cheaper than removing several.
       if (ownsNothing) await store.records.clear(partition);
       else for (const [name] of buckets) await store.records.clear(partition, name);
-    });
+      for (const { name } of splitOff) await store.records.clear(partition, name);
+    };
+    await trees.emptied(partition, unowned, remove, splitOff.length > 0);
   }
 }

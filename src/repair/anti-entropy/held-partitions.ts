@@ -127,6 +127,13 @@ export class HeldPartitions {
     for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) - 1;
   }
 
+  /** Marks a partition's trees as incomplete until they are rebuilt. */
+  invalidate(held: HeldPartition): void {
+    if (isComplete(held))
+      for (const tree of held.replicaIn) this.#incomplete[tree] = (this.#incomplete[tree] as number) + 1;
+    held.built = false;
+  }
+
   /** Clears the partition's trees for these owner classes. */
   empty({ trees }: HeldPartition, ownerClasses: readonly number[]): void {
     for (const ownerClass of ownerClasses) {

@@ -357,3 +357,17 @@ test('leaves no trace in the trees of a record removed between a replication cha
   await node.rest();
   expect(node.leaves()).toEqual(await node.leavesOnDisk());
 });
+
+test('rebuilds a tree if one of its buckets was dropped just before it moved to another class', async () => {
+  const layout = settledLayout();
+  layout.buckets.set('two', stableOwnerClass(3));
+  const node = await TreeNode.open(new ControlledEngine(), { layout });
+  const place = places(20).find(({ bucket }) => bucket.replication === 2) as BucketPlace;
+  await node.put(place, 'value', synced);
+  await node.rest();
+  await node.trees.emptied(place.partition, [], () => node.records.clear(place.partition, 'two'), true);
+  layout.buckets.set('two', stableOwnerClass(2));
+  node.trees.layoutChanged();
+  await expectTrue(node);
+  expect([node.trees.ready(3), node.repaired]).toEqual([true, []]);
+});

@@ -197,10 +197,7 @@ export class ReplicaTrees implements BackgroundService {
    * `after` are the encoded records, or `undefined` if absent. The write proceeds regardless of what happens here.
    */
   changed(
-    place: {
-      readonly recordKey: Uint8Array;
-      readonly partition: PartitionId;
-    },
+    place: { readonly recordKey: Uint8Array; readonly partition: PartitionId },
     before: Uint8Array | 'damaged' | undefined,
     after: Uint8Array | undefined,
     sync: boolean,
@@ -239,18 +236,20 @@ export class ReplicaTrees implements BackgroundService {
 
   /**
    * Calls `remove`, which must delete all of the partition's records in `ownerClasses`, and clears the corresponding trees. The
-   * caller must not write any such records until the promise resolves. Rejects if `remove` rejects.
+   * caller must not write any such records until the promise resolves. `isPartial` means that `remove` also deletes some buckets of
+   * other classes, so the trees are rebuilt under the next map. Rejects if `remove` rejects.
    */
   async emptied(
     partition: PartitionId,
     ownerClasses: readonly number[],
     remove: () => Promise<void>,
+    isPartial = false,
   ): Promise<void> {
     const held = this.#held.of(partition);
     if (held === undefined) return await remove();
     if (held.stored) this.#forget(held);
     // The hashes of the deleted records may still be included in another tree.
-    if (held.doubted.length > 0) held.built = false;
+    if (isPartial || held.doubted.length > 0) this.#held.invalidate(held);
     const isRead = held.rebuild !== undefined;
     held.rebuild = undefined;
     const removed = remove();
