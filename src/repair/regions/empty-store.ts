@@ -17,7 +17,7 @@ import type { RegionProofs } from './region-proofs.ts';
 
 export interface EmptyStoreDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'members' | 'buckets' | 'ownerClassOf' | 'onChange'>;
-  readonly proofs: Pick<RegionProofs, 'of' | 'isSynced' | 'replicaSets'>;
+  readonly proofs: Pick<RegionProofs, 'of' | 'clear' | 'isSynced' | 'replicaSets'>;
   readonly states: Pick<ExchangeStore, 'syncState' | 'putSyncState'>;
   /** Called with background storage errors. */
   readonly onError: (error: unknown) => void;
@@ -94,20 +94,28 @@ export class EmptyStore {
     if (!this.#isSyncing) {
       if (regionsOf(layout.members).length < 2) return;
       const state = states.syncState();
-      // A store with records but without a state was filled before the cluster had a second region.
-      this.#isSynced = state === undefined ? !this.#wasEmpty : state === 'synced';
+      // A store that took part in adding the second region gets its state before any bucket spans regions. Any other store may have
+      // been running with an outdated configuration, where it and its empty peers didn't know that they had to sync.
+      const isOutdated = state === undefined && this.#sharedClasses().length > 0;
+      if (isOutdated) proofs.clear();
+      this.#isSynced = state === undefined ? !this.#wasEmpty && !isOutdated : state === 'synced';
       this.#isSyncing = !this.#isSynced;
       // Writes reach the disk in order, so the state is stored before any record that arrives under this map.
       if (state === undefined) states.putSyncState(this.#isSynced ? 'synced' : 'syncing').catch(onError);
       if (this.#isSynced) return;
     }
+    this.#unsynced = new Set(this.#sharedClasses().filter((ownerClass) => !proofs.isSynced(ownerClass)));
+  }
+
+  /** Returns the classes of the ordinary buckets that span regions. */
+  #sharedClasses(): readonly OwnerClass[] {
+    const { layout } = this.#deps;
     // Linearizable buckets have their own rules for empty stores (core/cluster-map/voting-stores.ts).
     const shared = [...layout.buckets.values()].filter(
       ({ copies = {}, conflictPolicy }) =>
         conflictPolicy !== 'linearizable' && Object.keys(copies).length > 1,
     );
-    const classes = new Set(shared.flatMap(({ name }) => layout.ownerClassOf(name) ?? []));
-    this.#unsynced = new Set([...classes].filter((ownerClass) => !proofs.isSynced(ownerClass)));
+    return [...new Set(shared.flatMap(({ name }) => layout.ownerClassOf(name) ?? []))];
   }
 
   /** Ends the sync permanently. No class may be unsynced, and the current map must be known to be recent. Rejects with EngineError. */

@@ -67,6 +67,10 @@ export class RegionProofs {
     this.#proofs.set(ownerClass, new Map(proofs).set(peer, sinceMs));
   }
 
+  clear(): void {
+    this.#proofs = new Map();
+  }
+
   of(ownerClass: OwnerClass): Proofs {
     return this.#proofs.get(ownerClass) ?? noProofs;
   }

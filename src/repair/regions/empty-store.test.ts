@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest';
+import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { parseConfig } from '../../config/parse-config.ts';
+import { nodeId } from '../../core/identity.ts';
+import { loadHash64 } from '../../env/xxhash.ts';
+import { ClusterLayout } from '../../layout/cluster-layout.ts';
+import { EmptyStore } from './empty-store.ts';
+import { RegionProofs } from './region-proofs.ts';
+
+const hash64 = await loadHash64();
+
+function layoutOf(ids: readonly string[], buckets: string): ClusterLayout {
+  const members = ids.map((id) => ({ id, host: id, region: id.slice(0, 2) }));
+  const text = `{ node: eu1, cluster: { partitions: 64 }, members: ${JSON.stringify(members)}, buckets: ${buckets} }`;
+  return new ClusterLayout(parseConfig({ file: { name: 'test', text } }).config, hash64);
+}
+
+const eu = ['eu1', 'eu2', 'eu3'];
+const grown = layoutOf([...eu, 'us1'], '[{ name: carts, copies: { eu: 3, us: 1 } }]');
+const carts = grown.ownerClassOf('carts') ?? grown.defaultClass;
+
+/** Starts a node whose configuration dates from before the cluster had a second region. */
+function start(isEmpty: boolean) {
+  const layout = layoutOf(eu, '[]');
+  const proofs = new RegionProofs(layout, new FakeEnv().clock);
+  const states = { syncState: () => undefined, putSyncState: async () => {} };
+  const store = new EmptyStore({ layout, proofs, states, onError: expect.unreachable }, true);
+  store.open({ isEmpty });
+  return { layout, proofs, store };
+}
+
+test('exchanges with other empty stores under an outdated configuration prove nothing', () => {
+  const { layout, proofs, store } = start(true);
+  // These peers are empty too, but none of them knows yet that it has to sync.
+  for (const peer of ['eu2', 'eu3']) proofs.add(nodeId(peer), layout.defaultClass, 0, false);
+  layout.adopt({ ...grown.map, number: 9 });
+  expect(store.rejects(carts)).toBe(true);
+  proofs.add(nodeId('us1'), carts, 0, false);
+  store.update();
+  expect(store.rejects(carts)).toBe(false);
+});
+
+test('a store with records must sync if it missed the change that added the second region', () => {
+  const missed = start(false);
+  missed.layout.adopt({ ...grown.map, number: 9 });
+  expect(missed.store.rejects(carts)).toBe(true);
+
+  const { layout, store } = start(false);
+  const other = { ...layout.map.present, members: grown.map.present.members };
+  layout.adopt({ ...layout.map, number: 2, change: { step: 'copy', other } });
+  layout.adopt({ ...grown.map, number: 9 });
+  expect([store.isSyncing, store.rejects(carts)]).toEqual([false, false]);
+});
