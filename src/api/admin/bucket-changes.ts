@@ -104,17 +104,28 @@ function settingsInRegions(
   // As in `newSettings`, the other settings must be valid with both the old and the new copies.
   const rest = namedIn(others, checked(bucket, {}));
   const target = targetOf(map).buckets.find(({ name }) => name === bucket.name) ?? bucket;
-  const [region = '', second] = Object.keys(target.copies ?? {});
-  const isReset = 'copies' in read || ('replication' in read && replication === undefined);
-  const scaled =
-    replication !== undefined && second === undefined ? { [region]: replication } : target.copies;
-  const wanted = copies ?? (isReset ? defaultBucketOf(map).copies : scaled);
+  const usual = defaultBucketOf(map).copies;
+  const wanted =
+    'copies' in read
+      ? (copies ?? usual)
+      : 'replication' in read
+        ? scaledCopies(target, replication, usual)
+        : target.copies;
   const placed = checked(target, { replication, copies: wanted, leader_region: leader });
   return {
     ...rest,
     ...(('copies' in read || 'replication' in read) && { copies: placed.copies }),
     ...('leader_region' in read && { leaderRegion: placed.leaderRegion }),
   };
+}
+
+/** Applies a new or reset replication factor. It never changes a bucket's regions, because the caller may not know about them. */
+function scaledCopies({ copies = {} }: Bucket, replication: unknown, usual: Bucket['copies']): Written {
+  const regions = Object.keys(copies);
+  if (replication !== undefined && regions.length > 1) return copies;
+  return Object.fromEntries(
+    regions.map((region) => [region, replication ?? usual?.[region] ?? copies[region]]),
+  );
 }
 
 /** Returns the bucket's settings that `read` names. */
