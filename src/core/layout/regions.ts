@@ -56,7 +56,7 @@ export function undersizedRegion(
 }
 
 /** Region names are the keys of `copies`. JavaScript would reorder keys that are numbers, and every object has a `constructor`. */
-export const regionNamePattern = /^(?!constructor$)[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/;
+export const regionNamePattern: RegExp = /^(?!constructor$)[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/;
 export const regionNameRule = '1 to 63 of a-z, 0-9 and -, starting with a letter';
 
 /** The inverse of `regionCopiesText`. Returns `undefined` if the text has another form or repeats a region. */
