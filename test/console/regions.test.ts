@@ -4,9 +4,15 @@
  * @module-tag slow
  */
 
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import type { Browser, Locator } from 'playwright-core';
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { freePorts } from '../../tools/free-ports.ts';
 import { PlaygroundCluster } from '../support/clusters/playground-cluster.ts';
+import { program } from '../support/clusters/program.ts';
+import { RealNode } from '../support/clusters/real-cluster.ts';
 import { launchBrowser, openTab, type Tab } from './browser.ts';
 
 let cluster: PlaygroundCluster;
@@ -76,4 +82,43 @@ test("sets a bucket's copies and leader region, and shows what losing a region w
   await region('Buckets').getByText('Leader region: us').waitFor();
   await region('Losing a region').getByText('locks: All keys are lost.').waitFor();
   expect(await tab.violations()).toEqual([]);
+});
+
+test('offers a waiting node only as a replacement in its own region, and previews the loss of each region', async () => {
+  const [client, peer, http] = (await freePorts(3)) as [number, number, number];
+  const data = await mkdtemp(join(tmpdir(), 'kindred-console-'));
+  const member = `us/u3@127.0.0.1:${client}:${peer}:${http}`;
+  const flags = ['--join', `127.0.0.1:${cluster.portBase + 100}`, '--member', member, '--data', data];
+  const command = [process.execPath, program, 'server', '--exit-with-parent', ...flags];
+  const joiner = new RealNode('u3', { client, peer, http }, data, command);
+  onTestFinished(async () => {
+    joiner.channel.close();
+    await joiner.kill('SIGKILL');
+    await rm(data, { recursive: true });
+  });
+  joiner.start();
+
+  await visit('Cluster');
+  await button('Add u3').click();
+  const actionsOf = (id: string): Promise<string[]> =>
+    tab.page.getByLabel(`Action for ${id}`).getByRole('option').allTextContents();
+  await tab.page.getByLabel('Action for u3').selectOption('Keep waiting');
+  expect([await actionsOf('n1'), await actionsOf('n2')]).toEqual([
+    ['Keep', 'Remove'],
+    ['Keep', 'Remove', 'Replace with u3'],
+  ]);
+  await tab.page.getByLabel('Action for n2').selectOption('Remove');
+  await button('Preview').click();
+  await tab.page.getByRole('dialog').getByText('needs members in us').waitFor();
+  expect(await tab.violations()).toEqual([]);
+  await tab.page.getByLabel('Action for n2').selectOption('Replace with u3');
+  await button('Preview').click();
+  const preview = tab.page.getByRole('dialog', { name: 'Review the plan' });
+  await preview.getByRole('heading', { name: 'If us is lost' }).waitFor();
+  expect(await tab.violations()).toEqual([]);
+  await button('Apply the plan').click();
+  await region('Membership')
+    .getByRole('rowheader', { name: 'n2', exact: true })
+    .waitFor({ state: 'detached' });
+  await tab.page.getByText('The last change completed').waitFor();
 });
