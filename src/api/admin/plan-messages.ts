@@ -33,7 +33,8 @@ export function changeSpecOf(request: PlanChangeRequest): ChangeSpec {
     ...(copies.length > 0 && { copies: Object.fromEntries(copies) }),
     ...(level !== undefined && { level }),
     ...(removeRegions.length > 0 && { removeRegions }),
-    ...(regionsLost && { regionsLost: { confirm } }),
+    ...(regionsLost && { regionsLost }),
+    ...(confirm !== '' && { confirm }),
   };
 }
 

@@ -105,7 +105,9 @@ export class MemberChanges {
   async #change(wanted: Partial<PlanChangeRequest>): Promise<void> {
     const { cluster, say, timeline, giveUp } = this.#parts;
     await this.#parts.client.withClient(async (client) => {
-      const request = PlanChangeRequest.fromPartial(wanted);
+      // A stopped node may be the only member of its region, whose loss needs a confirmation.
+      const { clusterId } = await askClusterStatus(client);
+      const request = PlanChangeRequest.fromPartial({ ...wanted, confirm: clusterId });
       const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);
       if (plan === undefined) throw new Error('assertion failed: the response has no plan');
       say(planText(plan, Number.POSITIVE_INFINITY).trimEnd());

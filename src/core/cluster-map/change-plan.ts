@@ -12,6 +12,7 @@ import { type Arrangement, type ClusterMap, hasRegions, type MapMember, membersO
 import { copiesLeft } from './copies-left.ts';
 import { PlanRejected, type PlanRejection } from './plan-rejected.ts';
 import { movesTo, type PlannedMoves, replicationPairs } from './planned-moves.ts';
+import { regionsGivenUp } from './region-loss.ts';
 import {
   checkRegionOf,
   checkRegionRequest,
@@ -252,14 +253,10 @@ function isSame(some: readonly MapMember[], others: readonly MapMember[]): boole
   return textOf(some) === textOf(others);
 }
 
-function lossNotes(
-  map: ClusterMap,
-  { lost = [], removeRegions }: ChangeRequest,
-  hash: Hash64,
-): readonly string[] {
+function lossNotes(map: ClusterMap, { lost = [] }: ChangeRequest, hash: Hash64): readonly string[] {
   if (lost.length === 0) return [];
   const which =
-    removeRegions === undefined
+    regionsGivenUp(map, lost).length === 0
       ? 'those at ONE or ANY, and buffered writes'
       : 'those that had not reached another region yet';
   const notes = [`writes stored only on ${lost.join(' and ')} will be lost: ${which}`];

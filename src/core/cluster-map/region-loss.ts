@@ -46,6 +46,16 @@ function fateOf({ replication, copies }: Bucket, region: string): Fate {
   return replication - lost >= quorumOf(replication) ? 'available' : 'durable';
 }
 
+/** Returns the regions that store data and have no members left once `lost` is declared lost too. */
+export function regionsGivenUp({ present, change }: ClusterMap, lost: readonly NodeId[]): readonly string[] {
+  const gone = [...(change?.without ?? []), ...lost];
+  return regionsOf(present.members.filter(({ id }) => lost.includes(id))).filter(
+    (region) =>
+      present.buckets.some(({ copies }) => copies?.[region] !== undefined) &&
+      present.members.every((member) => member.region !== region || gone.includes(member.id)),
+  );
+}
+
 /** Returns the losses after a change to `next`, with the voters that the cluster chooses if all members are up. */
 export function plannedLosses({ deciders: before }: ClusterMap, next: Arrangement): RegionLoss[] {
   const storeOf = (id: NodeId): number => before.find(({ node }) => node === id)?.store ?? 1;

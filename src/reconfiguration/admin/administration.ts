@@ -63,8 +63,10 @@ export interface ChangeSpec extends RegionRequest {
   readonly zones?: Readonly<Record<string, string>>;
   /** The removed or replaced nodes that are permanently down. Any data stored only on them is lost. */
   readonly lost?: readonly NodeId[];
-  /** Set if all members of `removeRegions` are permanently down. `confirm` must then be the cluster ID. */
-  readonly regionsLost?: { readonly confirm: string };
+  /** True if all members of `removeRegions` are permanently down. */
+  readonly regionsLost?: boolean;
+  /** The cluster ID. It is required if the plan declares a whole region lost, whether by name or member by member. */
+  readonly confirm?: string;
 }
 
 export interface ChangePlan {

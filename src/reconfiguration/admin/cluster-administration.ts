@@ -15,7 +15,7 @@ import { abortChange, type MapDraft, nextStepOf } from '../../core/cluster-map/c
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { formatOfMap, regionsFormat } from '../../core/cluster-map/map-format.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
-import { plannedLosses } from '../../core/cluster-map/region-loss.ts';
+import { plannedLosses, regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
 import { quorumOf } from '../../core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -110,7 +110,7 @@ export class ClusterAdministration implements Administration {
   }: ChangeSpec): readonly string[] {
     const { layout, handshakeOf } = this.#deps;
     const named = [...remove, ...replace.map(([node]) => node)];
-    const leaving = withMembersOf(layout.map, regionsLost === undefined ? removeRegions : [], named);
+    const leaving = withMembersOf(layout.map, regionsLost === true ? [] : removeRegions, named);
     return leaving
       .filter((node) => node !== layout.self.id && !lost.includes(node) && handshakeOf(node) === undefined)
       .map(
@@ -138,6 +138,9 @@ export class ClusterAdministration implements Administration {
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { lost = [] } = plan.request;
+    // A region that was only cut off may have come back since the plan was made.
+    const alive = regionsGivenUp(map, lost).length > 0 ? this.#alive(lost) : undefined;
+    if (alive !== undefined) return alive;
     // If the new plan omits a node that was joining, mark that node's store as lost. Otherwise the node could join later with stale
     // copies of the data.
     const staying = new Set([...map.present.members, ...planned.next.members].map(({ id }) => id));
@@ -331,7 +334,13 @@ export class ClusterAdministration implements Administration {
   }
 
   /** Fills in the addresses, zones and weights that the new nodes reported. */
-  #requestOf({ add = [], replace = [], regionsLost, ...rest }: ChangeSpec): ChangeRequest | Rejection {
+  #requestOf({
+    add = [],
+    replace = [],
+    regionsLost,
+    confirm: _,
+    ...rest
+  }: ChangeSpec): ChangeRequest | Rejection {
     const waiting = new Map(this.#deps.waitingNodes.list.map((node) => [node.id, memberOf(node)]));
     const missing = [...add, ...replace.map(([, by]) => by)].find((node) => !waiting.has(node));
     if (missing !== undefined) {
@@ -346,7 +355,7 @@ export class ClusterAdministration implements Administration {
       return rejected('request', reason);
     }
     const find = (node: NodeId): MapMember => waiting.get(node) as MapMember;
-    const lostRegions = (regionsLost && rest.removeRegions) ?? [];
+    const lostRegions = regionsLost === true ? (rest.removeRegions ?? []) : [];
     const lost = withMembersOf(this.#deps.layout.map, lostRegions, rest.lost ?? []);
     return (
       this.#alive(lost) ?? {

@@ -193,3 +193,45 @@ test('a change continues if the only node is lost while it is being replaced', a
   await cluster.pass(60_000);
   expect(cluster.member('n2').steps.at(-1)).toBe('settled');
 });
+
+/** Starts a cluster whose region `us` stores a bucket and is down. */
+async function startWithoutUs(): Promise<ReconfiguringCluster> {
+  const cluster = await ReconfiguringCluster.of('e1 e2 e3 u4 u5');
+  const { layout, reconfiguration } = cluster.member('e1');
+  const bucket = { ...(layout.buckets.get('default') as Bucket), name: 'carts', copies: { eu: 2, us: 1 } };
+  await cluster.outcomeOf(reconfiguration.administration.createBucket(bucket));
+  setUp(cluster, 'u4 u5', false);
+  return cluster;
+}
+
+const us = ['u4', 'u5'].map(nodeId);
+
+test('giving up a region needs a confirmation, even if its members are listed one by one', async () => {
+  const cluster = await startWithoutUs();
+  const { administration } = cluster.member('e1').reconfiguration;
+  await cluster.join('u6');
+  const [u4, u6] = [nodeId('u4'), nodeId('u6')];
+  for (const wish of [
+    { removeRegions: ['us'], regionsLost: true },
+    { removeRegions: ['us'], lost: us },
+    { remove: us, add: [u6], lost: us },
+  ]) {
+    expect(await administration.plan(wish)).toMatchObject({
+      reason: expect.stringContaining('--confirm blue'),
+    });
+    expect(await administration.plan({ ...wish, confirm: 'blue' })).toMatchObject({ kind: 'planned' });
+  }
+  expect(await administration.plan({ remove: [u4], lost: [u4] })).toMatchObject({ kind: 'planned' });
+});
+
+test('a plan that gives up a region is not applied if the region has come back', async () => {
+  const cluster = await startWithoutUs();
+  const { administration } = cluster.member('e1').reconfiguration;
+  const plan = await administration.plan({ removeRegions: ['us'], regionsLost: true, confirm: 'blue' });
+  setUp(cluster, 'u4 u5', true);
+  expect(await cluster.outcomeOf(administration.apply(plan.kind === 'planned' ? plan.id : ''))).toMatchObject(
+    {
+      reason: expect.stringContaining('u4 is up'),
+    },
+  );
+});

@@ -4,6 +4,7 @@ import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/c
 import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
 import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
+import { regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
@@ -71,23 +72,24 @@ export async function recoverCluster(
 /** Returns a rejection if a plan declares regions lost, but the operator hasn't confirmed it or must recover the cluster first. */
 export function lostRegionsProblem(
   deps: RecoveryDependencies,
-  { regionsLost, removeRegions = [] }: ChangeSpec,
+  { regionsLost = false, removeRegions = [], confirm }: ChangeSpec,
   lost: readonly NodeId[],
 ): Rejection | undefined {
-  if (regionsLost === undefined) return undefined;
-  if (removeRegions.length === 0)
+  if (regionsLost && removeRegions.length === 0)
     return rejected('request', 'name the lost region with --remove-region, or a lost member with --lost ID');
   const { map } = deps.layout;
-  const confirm = `--confirm ${map.clusterId}`;
+  const regions = [...new Set([...(regionsLost ? removeRegions : []), ...regionsGivenUp(map, lost)])];
+  if (regions.length === 0) return undefined;
+  const option = `--confirm ${map.clusterId}`;
   if (!canDecide(deps, map, lost)) {
-    const recover = `kindred cluster recover --lost-region ${removeRegions.join()} ${confirm}`;
+    const recover = `kindred cluster recover --lost-region ${regions.join()} ${option}`;
     return rejected(
       'state',
       `too few voters are up to agree on this change; start the other members, or first run: ${recover}`,
     );
   }
-  if (regionsLost.confirm === map.clusterId) return undefined;
-  const reason = `this permanently gives up the writes that are stored only in ${removeRegions.join(' and ')}, including any that it still acknowledges; to confirm, add ${confirm}`;
+  if (confirm === map.clusterId) return undefined;
+  const reason = `this permanently gives up the writes that are stored only in ${regions.join(' and ')}, including any that it still acknowledges; to confirm, add ${option} to "kindred cluster plan"`;
   return rejected('request', reason);
 }
 

@@ -184,6 +184,7 @@ function changeRequestOf(act: OperatorAct): PlanChangeRequest {
         ...nothing,
         replace: [{ oldId: act.node, newId: act.by }],
         lost: act.lost ? [act.node] : [],
+        confirm: act.lost ? clusterId : '',
       };
     case 'weight':
       return { ...nothing, weights: { [act.node]: act.weight } };

@@ -196,11 +196,13 @@ export class ReconfiguringCluster {
   }
 }
 
+/** An ID may start with `e` or `u` instead of `n`, which puts the member in the region `eu` or `us`. */
 function configOf(id: string, ids: readonly string[]): ConstructorParameters<typeof ClusterLayout>[0] {
   const member = (one: string): unknown => ({
     id: one,
     host: `127.0.0.${one.slice(1)}`,
     zone: `zone-${one}`,
+    ...(!one.startsWith('n') && { region: one.startsWith('e') ? 'eu' : 'us' }),
   });
   const flags = [
     { path: 'node', value: id, name: 'node' },

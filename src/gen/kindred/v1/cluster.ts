@@ -188,7 +188,7 @@ export interface PlanChangeRequest {
    * yet. Their members must be down. Requires `confirm`.
    */
   regionsLost: boolean;
-  /** The name of the cluster, to confirm `regions_lost`. */
+  /** The name of the cluster. Required with `regions_lost`, and if `lost` lists all members of a region that has copies. */
   confirm: string;
 }
 

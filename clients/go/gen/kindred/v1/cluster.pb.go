@@ -232,7 +232,7 @@ type PlanChangeRequest struct {
 	// Whether the regions in `remove_regions` are permanently lost, along with the writes that they haven't replicated
 	// yet. Their members must be down. Requires `confirm`.
 	RegionsLost bool `protobuf:"varint,11,opt,name=regions_lost,json=regionsLost,proto3" json:"regions_lost,omitempty"`
-	// The name of the cluster, to confirm `regions_lost`.
+	// The name of the cluster. Required with `regions_lost`, and if `lost` lists all members of a region that has copies.
 	Confirm       string `protobuf:"bytes,12,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

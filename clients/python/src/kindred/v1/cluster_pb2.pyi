@@ -184,7 +184,7 @@ class PlanChangeRequest(_message.Message):
     yet. Their members must be down. Requires `confirm`.
     """
     confirm: _builtins.str
-    """The name of the cluster, to confirm `regions_lost`."""
+    """The name of the cluster. Required with `regions_lost`, and if `lost` lists all members of a region that has copies."""
     @_builtins.property
     def add(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of waiting nodes to add."""
