@@ -3,7 +3,8 @@
 import { skippedMajority } from '../../../src/core/repair/barrier-scope.ts';
 import { exchange } from './exchanges.ts';
 import { replay } from './hints.ts';
-import { type ClusterMap, type Hint, idsOf, type Node, type Store, type World } from './world.ts';
+import { type ClusterMap, type Hint, idsOf, type Node, type Store } from './state.ts';
+import type { World } from './world.ts';
 
 interface Attempt {
   readonly map: ClusterMap;

@@ -2,7 +2,8 @@
 
 import { exchange } from './exchanges.ts';
 import { mayKeepHints, replay } from './hints.ts';
-import type { ClusterMap, Node, World } from './world.ts';
+import type { ClusterMap, Node } from './state.ts';
+import type { World } from './world.ts';
 
 export function startChange(world: World): void {
   const { newestMap, random, nodes } = world;

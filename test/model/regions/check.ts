@@ -1,6 +1,6 @@
 /** Tracks what clients were promised, and checks the guarantees in `docs/concepts/regions.md`. It uses no production code. */
 
-import type { Node, World } from './world.ts';
+import type { ClusterMap, Counts, Node, Trace } from './state.ts';
 
 export type Level = 'local-one' | 'local-quorum' | 'quorum' | 'each-quorum';
 
@@ -25,6 +25,15 @@ const quorumReads: readonly Pick<Request, 'level' | 'region'>[] = [
   { level: 'each-quorum', region: 'eu' },
   ...regions.map((region) => ({ level: 'local-quorum', region }) as const),
 ];
+
+/** The parts of a run that the checks use. */
+interface World {
+  readonly now: number;
+  readonly nodes: readonly Node[];
+  readonly newestMap: ClusterMap;
+  readonly counts: Counts;
+  readonly trace: Trace | undefined;
+}
 
 export class Guarantees {
   violation: string | undefined;

@@ -9,7 +9,8 @@ import {
 import { type HeldRecord, nothingHeld } from '../growing/held-record.ts';
 import { writesOf } from './check.ts';
 import { mergeRepair } from './hints.ts';
-import { idsOf, type Node, type World } from './world.ts';
+import { idsOf, type Node } from './state.ts';
+import type { World } from './world.ts';
 
 /** The peer merges the node's record at once, and the node merges the peer's when the response arrives. */
 export function exchange(world: World, node: Node, peer: Node): void {

@@ -1,7 +1,8 @@
 /** Destroys data: one record, some disks of a region, or a whole region. The replicas recover from each loss before the next one. */
 
 import { survivesLoss } from './check.ts';
-import { emptyStore, idsOf, type Node, type World } from './world.ts';
+import { emptyStore, idsOf, type Node } from './state.ts';
+import type { World } from './world.ts';
 
 function isHealthy({ isStable, nodes }: World): boolean {
   return isStable && nodes.every(({ store }) => !store.isCorrupt && !store.isSyncing);

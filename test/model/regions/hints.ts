@@ -2,7 +2,8 @@
 
 import { isHintOutdated, isResident } from '../../../src/core/repair/hint.ts';
 import type { HeldRecord } from '../growing/held-record.ts';
-import type { ClusterMap, Hint, Node, World } from './world.ts';
+import type { ClusterMap, Hint, Node } from './state.ts';
+import type { World } from './world.ts';
 
 const key = new Uint8Array();
 

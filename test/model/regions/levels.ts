@@ -10,7 +10,8 @@ import {
 } from '../../../src/core/coordinator/consistency-level.ts';
 import type { NodeId } from '../../../src/core/identity.ts';
 import type { Level } from './check.ts';
-import type { ClusterMap, World } from './world.ts';
+import type { ClusterMap } from './state.ts';
+import type { World } from './world.ts';
 
 export function groupsOf(
   world: World,

@@ -10,7 +10,8 @@ import { type HeldRecord, isSameHeld, mergeHeld, nothingHeld } from '../growing/
 import type { Level } from './check.ts';
 import { mergeRepair } from './hints.ts';
 import { groupsOf, isMet } from './levels.ts';
-import type { Node, World } from './world.ts';
+import type { Node } from './state.ts';
+import type { World } from './world.ts';
 
 export function read(world: World, entry: Node, level: Level): void {
   const { bug, check } = world;

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { type RegionsBug, regionsBugs } from './regions-bugs.ts';
 import { runRegionsModel } from './regions-model.ts';
-import { type Counts, noCounts } from './world.ts';
+import { type Counts, noCounts } from './state.ts';
 
 const runs = 200;
 const bugRuns = 300;

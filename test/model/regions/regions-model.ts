@@ -8,7 +8,8 @@ import { corruptRecord, loseRegion, wipeDisks } from './faults.ts';
 import { replay } from './hints.ts';
 import { isReadable, read, restore } from './reads.ts';
 import type { RegionsBug } from './regions-bugs.ts';
-import { type Counts, type Trace, World } from './world.ts';
+import type { Counts, Trace } from './state.ts';
+import { World } from './world.ts';
 import { write, writeHintsOnly } from './writes.ts';
 
 const steps = 2_000;

@@ -8,7 +8,8 @@ import type { HeldRecord } from '../growing/held-record.ts';
 import { type Level, type Request, writesOf } from './check.ts';
 import { keepHint, neighborsOf, replicate } from './hints.ts';
 import { groupsOf, isMet } from './levels.ts';
-import { type ClusterMap, idsOf, type Node, type World } from './world.ts';
+import { type ClusterMap, idsOf, type Node } from './state.ts';
+import type { World } from './world.ts';
 
 export interface WriteIntent {
   readonly entry: Node;
