@@ -63,6 +63,7 @@ func (a *attempts) failed(f failure, ended error) *Error {
 		Attempts:    a.count,
 		Endpoint:    a.endpoint.address,
 		Detail:      detailFromProto(f.detail),
+		region:      f.detail.GetRegion(),
 	}
 	if f.connectFailure != nil {
 		e.Message = a.connectFailureMessage(f.connectFailure)

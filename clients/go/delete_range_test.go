@@ -20,9 +20,13 @@ type deletingNode struct {
 	rejections      []error
 	poll            func() *kindredv1.LongRunning
 	starts, cancels atomic.Int32
+	local           bool // Whether the client asks for a local deletion.
 }
 
-func (n *deletingNode) StartDelete(context.Context, *kindredv1.StartDeleteRequest) (*kindredv1.StartDeleteResponse, error) {
+func (n *deletingNode) StartDelete(_ context.Context, r *kindredv1.StartDeleteRequest) (*kindredv1.StartDeleteResponse, error) {
+	if r.GetLocal() != n.local {
+		return nil, status.Errorf(codes.InvalidArgument, "local is %v", r.GetLocal())
+	}
 	if i := int(n.starts.Add(1)) - 1; i < len(n.rejections) {
 		return nil, n.rejections[i]
 	}
@@ -51,7 +55,18 @@ func (n *deletingNode) deletePrefix(ctx context.Context, t *testing.T) (uint64, 
 	kindredv1.RegisterOperationServiceServer(server, n)
 	go server.Serve(listener)
 	defer server.Stop()
-	return NewBucket[int](dialNodes(t, []*fakeNode{{address: listener.Addr().String()}}), "").DeletePrefix(ctx, "a")
+	bucket := NewBucket[int](dialNodes(t, []*fakeNode{{address: listener.Addr().String()}}), "")
+	if n.local {
+		bucket = bucket.WithLocalDeletes().WithResolver(nil)
+	}
+	return bucket.DeletePrefix(ctx, "a")
+}
+
+func TestDeletePrefixLocally(t *testing.T) {
+	n := &deletingNode{local: true, poll: func() *kindredv1.LongRunning { return deletion(kindredv1.LongRunning_STATE_DONE, 3, 0) }}
+	if deleted, err := n.deletePrefix(t.Context(), t); deleted != 3 || err != nil {
+		t.Errorf("got %d, %v", deleted, err)
+	}
 }
 
 func TestDeletePrefixWaitsForAnotherDeletion(t *testing.T) {

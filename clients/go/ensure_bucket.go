@@ -43,10 +43,6 @@ type BucketSettings struct {
 	DefaultTTL time.Duration
 	// Replication is the number of replicas of each key.
 	Replication int
-	// Copies is the number of replicas in each region, such as "eu=3,us=3". Use it instead of Replication.
-	Copies string
-	// LeaderRegion is the region whose replicas normally lead the keys of a linearizable bucket.
-	LeaderRegion string
 	// ReadLevel, WriteLevel, Durability, Handoff and BlindWrite apply to requests that don't specify them.
 	ReadLevel, WriteLevel Consistency
 	Durability            Durability
@@ -78,10 +74,30 @@ func (s BucketSettings) named() map[string]string {
 			settings[name] = strings.ToLower(strings.ReplaceAll(text, "_", "-"))
 		}
 	}
-	if s.Copies != "" {
-		copies := strings.Split(strings.ReplaceAll(s.Copies, " ", ""), ",")
+	return settings
+}
+
+// RegionalBucketSettings holds the settings for [Client.EnsureRegionalBucket].
+type RegionalBucketSettings struct {
+	BucketSettings
+	// Copies is the number of replicas in each region. Use it instead of Replication.
+	Copies map[string]int
+	// LeaderRegion is the region whose replicas normally lead the keys of a linearizable bucket.
+	LeaderRegion string
+}
+
+func (s RegionalBucketSettings) named() map[string]string {
+	settings := s.BucketSettings.named()
+	if s.Copies != nil {
+		var copies []string
+		for region, count := range s.Copies {
+			if count != 0 {
+				copies = append(copies, fmt.Sprintf("%s=%d", region, count))
+			}
+		}
 		slices.Sort(copies)
-		settings["copies"] = strings.Join(slices.DeleteFunc(copies, func(one string) bool { return strings.HasSuffix(one, "=0") }), ",")
+		// The server would treat empty text as unset, and place copies in the default regions. It rejects an empty map.
+		settings["copies"] = cmp.Or(strings.Join(copies, ","), "{}")
 	}
 	if s.LeaderRegion != "" {
 		settings["leader_region"] = s.LeaderRegion
@@ -99,6 +115,11 @@ const createAttemptsMax = 10
 // EnsureBucket never changes an existing bucket. It fails with [codes.FailedPrecondition] if the bucket's settings
 // differ from the nonzero fields of settings. Creating a bucket requires the administer permission.
 func (c *Client) EnsureBucket(ctx context.Context, name string, settings BucketSettings) (created bool, err error) {
+	return c.EnsureRegionalBucket(ctx, name, RegionalBucketSettings{BucketSettings: settings})
+}
+
+// EnsureRegionalBucket is like [Client.EnsureBucket], and also takes the settings of a cluster with regions.
+func (c *Client) EnsureRegionalBucket(ctx context.Context, name string, settings RegionalBucketSettings) (created bool, err error) {
 	op := operation{name: "ensure bucket", write: true, atMostOnce: true, key: Key{Bucket: name}}
 	if name == "" {
 		return false, invalidArgument(op, "name", "must not be empty")
@@ -190,22 +211,26 @@ func (c *Client) awaitBucket(ctx context.Context, name string) error {
 }
 
 // bucketSettings reads a bucket's settings from the given endpoint, or from any endpoint if at is nil.
-func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) (BucketSettings, error) {
+func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) (RegionalBucketSettings, error) {
 	get := func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (*kindredv1.GetBucketResponse, error) {
 		return kindredv1.NewBucketServiceClient(conn).GetBucket(ctx, &kindredv1.GetBucketRequest{Name: name}, to)
 	}
 	response, err := invoke(ctx, c, operation{name: "get bucket", at: at}, get)
-	b := response.GetBucket()
-	var copies []string
-	for region, count := range b.GetCopies() {
-		copies = append(copies, fmt.Sprintf("%s=%d", region, count))
+	return settingsFromProto(response.GetBucket()), err
+}
+
+func settingsFromProto(b *kindredv1.Bucket) RegionalBucketSettings {
+	settings := RegionalBucketSettings{LeaderRegion: b.GetLeaderRegion()}
+	if len(b.GetCopies()) > 0 {
+		settings.Copies = make(map[string]int)
 	}
-	return BucketSettings{
+	for region, count := range b.GetCopies() {
+		settings.Copies[region] = int(count)
+	}
+	settings.BucketSettings = BucketSettings{
 		ConflictPolicy: ConflictPolicy(b.GetConflictPolicy()),
 		DefaultTTL:     b.GetDefaultTtl().AsDuration(),
 		Replication:    int(b.GetReplication()),
-		Copies:         strings.Join(copies, ","),
-		LeaderRegion:   b.GetLeaderRegion(),
 		ReadLevel:      Consistency(b.GetDefaultRead()),
 		WriteLevel:     Consistency(b.GetDefaultWrite()),
 		Durability:     Durability(b.GetDefaultDurability()),
@@ -214,5 +239,6 @@ func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) 
 		SiblingsWarn:   int(b.GetWarnSiblings()),
 		SiblingsMax:    int(b.GetMaxSiblings()),
 		ValueBytesMax:  int(b.GetMaxValueBytes()),
-	}, err
+	}
+	return settings
 }

@@ -177,8 +177,12 @@ type Error struct {
 	// Detail holds the details that the server returned, or nil if it returned none.
 	Detail *ErrorDetail
 
-	cause error
+	cause  error
+	region string
 }
+
+// Region returns the region that has too few replicas. It is empty unless the consistency level counts them by region.
+func (e *Error) Region() string { return e.region }
 
 // An ErrorDetail holds the server's details about a failure.
 type ErrorDetail struct {
@@ -191,8 +195,6 @@ type ErrorDetail struct {
 	Failures []ReplicaFailure
 	// TopologyEpoch is the cluster map version that the coordinator used, or 0 if not applicable.
 	TopologyEpoch uint64
-	// Region is the region that has too few replicas, if the level counts them by region.
-	Region string
 	// Context is a causal context that covers the stored versions. It is set for ErrTooManySiblings, ErrConflict,
 	// ErrKeyExists and ErrTypeMismatch. For the first three, a put with this context resolves the conflict.
 	Context CausalContext
@@ -385,7 +387,6 @@ func detailFromProto(d *kindredv1.ErrorDetail) *ErrorDetail {
 		Alive:         int(d.GetAlive()),
 		Answered:      int(d.GetAnswered()),
 		TopologyEpoch: d.GetTopologyEpoch(),
-		Region:        d.GetRegion(),
 		Context:       CausalContext{d.GetContext()},
 		Field:         d.GetField(),
 	}

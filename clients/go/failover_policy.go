@@ -48,8 +48,9 @@ func (p *failoverPolicy) observe(now time.Time, nodes []nodeHealth) {
 	} else if len(usable) > 0 && !slices.Contains(usable, p.region) && now.Sub(p.downSince) >= switchAfter {
 		p.region = usable[0]
 	}
-	if slices.Contains(usable, p.region) {
+	// The two seconds don't run while no region is usable, because the client's own network may be down.
+	p.switching = len(usable) > 0 && !slices.Contains(usable, p.region)
+	if !p.switching {
 		p.downSince = time.Time{}
 	}
-	p.switching = !p.downSince.IsZero() && len(usable) > 0
 }

@@ -102,8 +102,6 @@ type ReadReport struct {
 	Coordinator string
 	// TopologyEpoch is the cluster map version that was used to choose the replicas.
 	TopologyEpoch uint64
-	// Region is the region that local levels referred to. It is empty without regions and for linearizable buckets.
-	Region string
 }
 
 // Get reads a key. It returns [*Absent] for a missing key and [*Conflict] for a key with siblings. Neither is an error.
@@ -196,7 +194,6 @@ func readReportFromProto(r *kindredv1.ReadReport) ReadReport {
 		RepairStarted:    r.GetRepairStarted(),
 		Coordinator:      r.GetCoordinator(),
 		TopologyEpoch:    r.GetTopologyEpoch(),
-		Region:           r.GetRegion(),
 	}
 }
 

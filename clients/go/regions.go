@@ -42,6 +42,15 @@ func OnRegionChange(notify func(from, to string)) Option {
 	return func(o *options) { o.onRegionChange = notify }
 }
 
+// Region returns the region that the client is using, which local consistency levels refer to. It changes after a
+// failover, and is empty without [WithRegion].
+func (c *Client) Region() string {
+	if view := c.endpoints.view.Load(); view != nil {
+		return view.region
+	}
+	return ""
+}
+
 var regionName = regexp.MustCompile(`^[\w.-]+$`)
 
 func (o *options) validateRegions() error {

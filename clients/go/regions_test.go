@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"math"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -120,6 +122,9 @@ func TestFailoverMovesAWatch(t *testing.T) {
 			break
 		}
 	}
+	if c.Region() != "us" {
+		t.Errorf("the client is using region %q", c.Region())
+	}
 	resumed := requests[*kindredv1.WatchRequest](us)[0]
 	if change := <-changes; change != "eu us" || string(resumed.ResumeToken) != "eu" || Consistency(resumed.GetConsistency()) != LocalQuorum {
 		t.Errorf("got the change %q and the request %v", change, resumed)
@@ -132,5 +137,61 @@ func TestUncertainUpdateStaysInItsRegion(t *testing.T) {
 	inUS, inEU := len(requests[*kindredv1.UpdateRequest](us)), len(requests[*kindredv1.UpdateRequest](eu))
 	if !errors.Is(err, ErrOutcomeUnknown) || min(inUS, inEU) != 0 || max(inUS, inEU) != defaultAttempts {
 		t.Errorf("got %v after %d attempts in us and %d in eu", err, inUS, inEU)
+	}
+}
+
+// Programs may build these structs with unkeyed literals, so a new field would break them.
+func TestReleasedStructsKeepTheirFields(t *testing.T) {
+	for value, count := range map[any]int{new(ReadReport): 7, new(WriteReport): 7, new(ErrorDetail): 8, new(BucketSettings): 11} {
+		if got := reflect.TypeOf(value).Elem().NumField(); got != count {
+			t.Errorf("%T has %d fields instead of %d", value, got, count)
+		}
+	}
+}
+
+func TestFirstUpdateSurvivesACutOnlyWithRegions(t *testing.T) {
+	for _, region := range []string{"eu", ""} {
+		n := startNode(t, func(n *fakeNode) {
+			n.onGet = func(_ context.Context, r *kindredv1.GetRequest) (*kindredv1.GetResponse, error) {
+				if r.GetOptions().GetStrength() != nil {
+					return nil, failing(codes.Unavailable, notApplied(ReasonNotEnoughReplicas))
+				}
+				report := &kindredv1.ReadReport{Region: &region, Achieved: kindredv1.ConsistencyLevel(LocalQuorum)}
+				return &kindredv1.GetResponse{State: kindredv1.GetResponse_STATE_ABSENT, Report: report}, nil
+			}
+		})
+		_, err := connectURL(t, n.address, WithAttempts(1)).Update(t.Context(), "default", "k", func(*Value) (Change, error) { return Keep(), nil })
+		if region == "" && !errors.Is(err, ErrNotEnoughReplicas) || region != "" && err != nil {
+			t.Errorf("region %q: got %v", region, err)
+		}
+	}
+}
+
+func TestErrorNamesTheRegion(t *testing.T) {
+	detail, region := notApplied(ReasonNotEnoughReplicas), "us"
+	detail.Region = &region
+	n := startNode(t, func(n *fakeNode) {
+		n.onPut = func(context.Context, *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {
+			return nil, failing(codes.Unavailable, detail)
+		}
+	})
+	_, err := connectURL(t, n.address, WithAttempts(1)).Put(t.Context(), "default", "k", Value{})
+	if failed := new(Error); !errors.As(err, &failed) || failed.Region() != region {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestRegionalBucketSettings(t *testing.T) {
+	want := map[string]string{"copies": "eu=3,us=2", "leader_region": "us"}
+	for _, settings := range []RegionalBucketSettings{
+		{Copies: map[string]int{"us": 2, "ap": 0, "eu": 3}, LeaderRegion: "us"},
+		settingsFromProto(&kindredv1.Bucket{Copies: map[string]uint32{"us": 2, "eu": 3}, LeaderRegion: "us"}),
+	} {
+		if got := settings.named(); !maps.Equal(got, want) {
+			t.Errorf("got %v", got)
+		}
+	}
+	if got := (RegionalBucketSettings{Copies: map[string]int{"eu": 0}}).named(); got["copies"] != "{}" {
+		t.Errorf("without any copies, got %v", got)
 	}
 }

@@ -1,7 +1,9 @@
 package kindred
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
@@ -33,29 +35,34 @@ func (u *update) get(ctx context.Context, opts []ReadOption) (GetResult, error) 
 	if own.Strength != nil {
 		return c.get(ctx, u.key, opts)
 	}
-	local := writeLevel(u.writeOptions).isLocal()
-	if !local && c.hasRegions.Load() {
-		response, err := c.getResponse(ctx, u.key, opts)
-		if err != nil {
-			return nil, err
-		}
-		achieved := Consistency(response.GetReport().GetAchieved())
-		switch achieved {
-		case Quorum, LocalQuorum, EachQuorum, All, Linearizable:
+	at := func(level Consistency) []ReadOption { return append([]ReadOption{WithConsistency(level)}, opts...) }
+	if writeLevel(u.writeOptions).isLocal() {
+		return c.get(ctx, u.key, at(LocalQuorum))
+	}
+	var failed error
+	if !c.hasRegions.Load() {
+		response, err := c.getResponse(ctx, u.key, at(Quorum))
+		if err == nil {
+			if response.GetReport().GetRegion() != "" {
+				c.hasRegions.Store(true)
+			}
 			return getResultFromProto(response), nil
 		}
-		local = achieved.isLocal()
+		// The cluster may have regions that are cut off from each other. The next read shows whether it has any.
+		if failed = err; !errors.Is(err, ErrNotEnoughReplicas) {
+			return nil, err
+		}
 	}
-	level := Quorum
-	if local {
-		level = LocalQuorum
+	response, err := c.getResponse(ctx, u.key, opts)
+	if err != nil || failed != nil && response.GetReport().GetRegion() == "" {
+		return nil, cmp.Or(err, failed)
 	}
-	response, err := c.getResponse(ctx, u.key, append([]ReadOption{WithConsistency(level)}, opts...))
-	if err != nil {
-		return nil, err
+	c.hasRegions.Store(true)
+	switch Consistency(response.GetReport().GetAchieved()) {
+	case Quorum, LocalQuorum, EachQuorum, All, Linearizable:
+		return getResultFromProto(response), nil
+	case LocalOne:
+		return c.get(ctx, u.key, at(LocalQuorum))
 	}
-	if response.GetReport().GetRegion() != "" {
-		c.hasRegions.Store(true)
-	}
-	return getResultFromProto(response), nil
+	return c.get(ctx, u.key, at(Quorum))
 }

@@ -45,8 +45,6 @@ type WriteReport struct {
 	Coordinator string
 	// TopologyEpoch is the cluster map version that was used to choose the replicas.
 	TopologyEpoch uint64
-	// Region is the region that local levels referred to. It is empty without regions and for linearizable buckets.
-	Region string
 }
 
 // Put stores a value. With [WithCausalContext], it supersedes exactly the versions that the context covers, and
@@ -209,6 +207,5 @@ func writeReportFromProto(r *kindredv1.WriteReport) WriteReport {
 		Replayed:      r.GetReplayed(),
 		Coordinator:   r.GetCoordinator(),
 		TopologyEpoch: r.GetTopologyEpoch(),
-		Region:        r.GetRegion(),
 	}
 }

@@ -61,6 +61,8 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         self.arrived = threading.Event()
         """Set when a call or a pipeline message arrives."""
         self.region_status: topology_pb2.RegionStatus | None = None
+        self.report: types_pb2.ReadReport | None = None
+        """The report of every Get."""
         self._server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
         kv_pb2_grpc.add_KeyValueServiceServicer_to_server(self, self._server)
         watch_pb2_grpc.add_WatchServiceServicer_to_server(self, self._server)
@@ -93,7 +95,9 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
 
     def Get(self, request: kv_pb2.GetRequest, context: grpc.ServicerContext) -> kv_pb2.GetResponse:
         self._take("Get", request, context)
-        return self._found()
+        response = kv_pb2.GetResponse(report=self.report)
+        response.MergeFrom(self._found())
+        return response
 
     def Update(self, request: kv_pb2.UpdateRequest, context: grpc.ServicerContext) -> kv_pb2.UpdateResponse:
         self._take("Update", request, context)

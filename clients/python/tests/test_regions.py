@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import dataclasses
+import gc
 import json
 import math
+import pickle
 import threading
 from pathlib import Path
 from typing import Any
@@ -13,9 +16,11 @@ import pytest
 from both_clients import MakeClient, awaited
 from scripted_node import ScriptedNode, fail
 
-from kindred import KEEP, Consistency, KindredError, Outcome, WriteOptions
+from kindred import KEEP, Client, Consistency, KindredError, Outcome, Reason, WriteOptions, _admin, _wire
 from kindred._failover_policy import FailoverPolicy, NodeHealth
-from kindred.v1 import topology_pb2, types_pb2, watch_pb2
+from kindred._failure import Failure
+from kindred._steps import Call
+from kindred.v1 import bucket_pb2, kv_pb2, topology_pb2, types_pb2, watch_pb2
 
 CASES = json.loads((Path(__file__).parents[2] / "conformance" / "failover-policy.json").read_text())
 
@@ -95,3 +100,74 @@ async def test_uncertain_update_stays_in_its_region(make_client: MakeClient) -> 
             await awaited(make_client(us, eu, timeout=30).counter("default", "k").add(1))
         assert raised.value.outcome is Outcome.UNKNOWN
         assert sorted([len(us.received), len(eu.received)]) == [0, 4]
+
+
+@pytest.mark.parametrize("region", ["eu", None])
+def test_the_region_is_not_a_field_of_released_types(region: str | None) -> None:
+    read = _wire.get_result(
+        kv_pb2.GetResponse(state=kv_pb2.GetResponse.STATE_ABSENT, report=types_pb2.ReadReport(region=region))
+    ).report
+    write = _wire.put_result(kv_pb2.PutResponse(report=types_pb2.WriteReport(region=region))).report
+    detail = _wire.error_detail(types_pb2.ErrorDetail(region=region))
+    assert (len(read), len(write), len(dataclasses.astuple(detail))) == (7, 7, 11)
+    for each in (read, write, detail):
+        assert each.region == pickle.loads(pickle.dumps(each)).region == (region or "")
+
+
+@pytest.mark.parametrize("region", ["eu", None])
+async def test_first_update_survives_a_cut_only_with_regions(
+    node: ScriptedNode, make_client: MakeClient, region: str | None
+) -> None:
+    node.script = [fail(grpc.StatusCode.UNAVAILABLE, types_pb2.ERROR_REASON_NOT_ENOUGH_REPLICAS)]
+    node.report = types_pb2.ReadReport(achieved=types_pb2.CONSISTENCY_LEVEL_LOCAL_QUORUM, region=region)
+    client = make_client(node, attempts=1, timeout=30)
+    if region:
+        await awaited(client.update("default", "k", lambda _: KEEP))
+        requests: list[Any] = [request for _, request in node.received]
+        assert [each.options.consistency for each in requests] == [Consistency.QUORUM.value, 0]
+    else:
+        with pytest.raises(KindredError) as raised:
+            await awaited(client.update("default", "k", lambda _: KEEP))
+        assert raised.value.reason is Reason.NOT_ENOUGH_REPLICAS
+
+
+def test_probing_ends_when_an_unclosed_client_is_collected() -> None:
+    with node_in("eu") as eu:
+        before = set(threading.enumerate())
+        client = Client(eu.address, region="eu", failover=["us"], timeout=30)
+        client.get("default", "k")
+        started = [each for each in set(threading.enumerate()) - before if each.name == "kindred background"]
+        del client
+        gc.collect()
+        for thread in started:
+            thread.join(30)
+        assert {thread.is_alive() for thread in started} == {False}
+
+
+def test_bucket_settings_and_local_deletion() -> None:
+    with Client("127.0.0.1:1") as client:
+        operations = client._operations
+        steps = _admin.ensure_bucket(
+            operations, "b", {"copies": {"us": 2, "ap": 0, "eu": 3}, "leader_region": "us"}
+        )
+        next(steps)
+        missing = _wire.error_detail(types_pb2.ErrorDetail(reason=types_pb2.ERROR_REASON_BUCKET_UNKNOWN))
+        create = steps.send(Failure(grpc.StatusCode.NOT_FOUND, "no such bucket", missing))
+        assert isinstance(create, Call)
+        assert dict(create.request.settings) == {"copies": "eu=3,us=2", "leader_region": "us"}
+
+        steps = _admin.ensure_bucket(operations, "b", {"copies": {"eu": 0}})
+        next(steps)
+        create = steps.send(Failure(grpc.StatusCode.NOT_FOUND, "no such bucket", missing))
+        assert isinstance(create, Call)
+        assert create.request.settings["copies"] == "{}"
+
+        steps = _admin.ensure_bucket(operations, "b", {"copies": {"eu": 3}})
+        next(steps)
+        with pytest.raises(KindredError, match="eu=3,us=2"):
+            steps.send(bucket_pb2.GetBucketResponse(bucket=bucket_pb2.Bucket(copies={"us": 2, "eu": 3})))
+
+        for local in (False, True):
+            start = next(client.bucket("b")._typed.delete_prefix("a", False, local))
+            assert isinstance(start, Call)
+            assert (start.request.HasField("local"), start.request.local) == (local, local)

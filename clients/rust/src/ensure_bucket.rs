@@ -150,6 +150,10 @@ fn copies_text<'a>(copies: impl IntoIterator<Item = (&'a str, u32)>) -> String {
     let mut parts: Vec<_> = used
         .map(|(region, count)| format!("{region}={count}"))
         .collect();
+    if parts.is_empty() {
+        // The server would treat empty text as unset, and place copies in the default regions. It rejects an empty map.
+        return "{}".to_owned();
+    }
     parts.sort();
     parts.join(",")
 }
@@ -281,4 +285,30 @@ async fn create_bucket(
         tonic_prost::ProstCodec::default(),
     )
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn sets_and_compares_copies_and_the_leader_region() {
+        let client = Client::builder(["127.0.0.1:1"]).connect_lazy().unwrap();
+        let wanted = client
+            .ensure_bucket("b")
+            .copies([("us", 2), ("ap", 0), ("eu", 3)])
+            .leader_region("us");
+        assert_eq!(wanted.request.settings["copies"], "eu=3,us=2");
+        assert_eq!(wanted.request.settings["leader_region"], "us");
+        assert_eq!(copies_text([("eu", 0)]), "{}");
+        let mut bucket = proto::Bucket {
+            copies: [("eu".to_owned(), 3)].into(),
+            leader_region: "us".to_owned(),
+            ..proto::Bucket::default()
+        };
+        let error = wanted.check(&bucket).unwrap_err();
+        assert!(error.message().contains("copies eu=3 instead of eu=3,us=2"));
+        bucket.copies.insert("us".to_owned(), 2);
+        wanted.check(&bucket).unwrap();
+    }
 }

@@ -61,7 +61,8 @@ impl FailoverPolicy {
         } else if !is_usable(self.current) && now - down_since >= SWITCH_AFTER {
             self.current = first_usable.unwrap_or(self.current);
         }
-        self.down_since = (!is_usable(self.current)).then_some(down_since);
-        self.is_switching = self.down_since.is_some() && first_usable.is_some();
+        // The two seconds don't run while no region is usable, because the client's own network may be down.
+        self.is_switching = first_usable.is_some() && !is_usable(self.current);
+        self.down_since = self.is_switching.then_some(down_since);
     }
 }

@@ -212,7 +212,8 @@ class Creation {
 }
 
 function namedSettings(settings: BucketSettings): (readonly [keyof BucketSettings, string | number])[] {
-  const copies = settings.copies && copiesText(settings.copies);
+  // The server would treat empty text as unset, and place copies in the default regions. It rejects an empty map.
+  const copies = settings.copies && (copiesText(settings.copies) || '{}');
   return Object.entries({ ...settings, copies }).filter(([, value]) => value !== undefined) as [
     keyof BucketSettings,
     string,

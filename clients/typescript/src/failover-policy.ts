@@ -39,7 +39,8 @@ export class FailoverPolicy {
     if (nowMs - (this.#healthySinceMs ?? nowMs) >= RETURN_AFTER_MS) this.region = this.#home;
     else if (!usable.includes(this.region) && nowMs - this.#downSinceMs >= SWITCH_AFTER_MS)
       this.region = usable[0] ?? this.region;
-    if (usable.includes(this.region)) this.#downSinceMs = undefined;
-    this.isSwitching = this.#downSinceMs !== undefined && usable.length > 0;
+    // The two seconds don't run while no region is usable, because the client's own network may be down.
+    this.isSwitching = usable.length > 0 && !usable.includes(this.region);
+    if (!this.isSwitching) this.#downSinceMs = undefined;
   }
 }

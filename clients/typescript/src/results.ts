@@ -232,12 +232,14 @@ function microsOf({ seconds, nanos }: Timestamp): number {
 
 function readReportOf(report: WireReadReport | undefined): ReadReport {
   if (report === undefined) throw new MalformedResponse('the response has no report');
-  return { ...report, achieved: levelNames.get(report.achieved) };
+  const { region, ...rest } = report;
+  return { ...rest, achieved: levelNames.get(report.achieved), ...(region !== undefined && { region }) };
 }
 
 function writeReportOf(report: WireWriteReport | undefined): WriteReport {
   if (report === undefined) throw new MalformedResponse('the response has no report');
-  return { ...report, achieved: levelNames.get(report.achieved) };
+  const { region, ...rest } = report;
+  return { ...rest, achieved: levelNames.get(report.achieved), ...(region !== undefined && { region }) };
 }
 
 const levelNames: ReadonlyMap<number, ConsistencyLevel> = new Map(

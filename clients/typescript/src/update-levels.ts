@@ -1,5 +1,6 @@
 /** Chooses the consistency level of an update's reads, which must reach a majority but should not leave the region needlessly. */
 
+import { KindredError } from './error.ts';
 import type { ConsistencyLevel, GetOptions } from './options.ts';
 import type { GetResult } from './results.ts';
 
@@ -24,14 +25,24 @@ export class UpdateLevels {
     get: (options: GetOptions) => Promise<GetResult>,
   ): Promise<GetResult> {
     if (options.consistency !== undefined || options.replicas !== undefined) return await get(options);
-    let isLocalRead = isLocal(write);
-    if (this.#hasRegions && !isLocalRead) {
-      const found = await get(options);
-      if (majorities.includes(found.report.achieved)) return found;
-      isLocalRead = isLocal(found.report.achieved);
+    if (isLocal(write)) return await get({ ...options, consistency: 'LOCAL_QUORUM' });
+    let failure: KindredError | undefined;
+    if (!this.#hasRegions) {
+      try {
+        const found = await get({ ...options, consistency: 'QUORUM' });
+        this.#hasRegions ||= found.report.region !== undefined;
+        return found;
+      } catch (error) {
+        // The cluster may have regions that are cut off from each other. The next read shows whether it has any.
+        if (!(error instanceof KindredError && error.reason === 'NOT_ENOUGH_REPLICAS')) throw error;
+        failure = error;
+      }
     }
-    const found = await get({ ...options, consistency: isLocalRead ? 'LOCAL_QUORUM' : 'QUORUM' });
-    this.#hasRegions ||= found.report.region !== undefined;
-    return found;
+    const found = await get(options);
+    const { achieved, region } = found.report;
+    if (failure !== undefined && region === undefined) throw failure;
+    this.#hasRegions = true;
+    if (majorities.includes(achieved)) return found;
+    return await get({ ...options, consistency: isLocal(achieved) ? 'LOCAL_QUORUM' : 'QUORUM' });
   }
 }

@@ -3,11 +3,11 @@ import { ServerError, Status } from 'nice-grpc';
 import { expect, test, vi } from 'vitest';
 import { FailoverPolicy } from '../src/failover-policy.ts';
 import { GetTopologyResponse } from '../src/gen/kindred/v1/topology.ts';
-import { ConsistencyLevel, ReadReport } from '../src/gen/kindred/v1/types.ts';
+import { ConsistencyLevel, ErrorReason, ReadReport } from '../src/gen/kindred/v1/types.ts';
 import { WatchResponse } from '../src/gen/kindred/v1/watch.ts';
 import { Client, type RegionChange } from '../src/index.ts';
 import { resolvedOrAborted } from '../src/waiting.ts';
-import { type Behavior, FakeNode, found } from './support/fake-node.ts';
+import { type Behavior, FakeNode, found, reject } from './support/fake-node.ts';
 
 interface Step {
   atMs: number;
@@ -120,4 +120,25 @@ test.for([
   expect(seen).toEqual(
     expected.map((name) => (name === 'default' ? name : ConsistencyLevel[`CONSISTENCY_LEVEL_${name}`])),
   );
+});
+
+test.for(['eu', undefined])('a first update survives a cut only with regions: %s', async (region) => {
+  await using node = await FakeNode.start({
+    get: ({ options }, context) => {
+      const reason = ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS;
+      if (options?.strength !== undefined) reject(context, Status.UNAVAILABLE, 'too few', { reason });
+      const achieved = ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM;
+      return { ...found('1'), report: ReadReport.fromPartial({ achieved, region }) };
+    },
+  });
+  using client = new Client([node.address], { timeoutMs, attempts: 1 });
+  const update = client.update('default', 'k', () => undefined);
+  if (region === undefined) await expect(update).rejects.toMatchObject({ reason: 'NOT_ENOUGH_REPLICAS' });
+  else await expect(update).resolves.toBeDefined();
+});
+
+test('a report from a cluster without regions has no region property', async () => {
+  await using node = await FakeNode.start({ get: () => found('1') });
+  using client = new Client([node.address], { timeoutMs });
+  expect(Object.keys((await client.get('default', 'k')).report)).not.toContain('region');
 });

@@ -42,6 +42,9 @@ export interface Node {
   readonly call: UnaryCall;
 }
 
+/** Decides whether a write that `origin` may have applied can be retried at `wanted`. */
+export type RetryCheck = (client: ClusterClient, origin: string, wanted: string) => Promise<boolean>;
+
 interface ClientOptions extends Omit<ConnectionOptions, 'token'> {
   readonly token?: string | TokenSource | undefined;
   /** Returns the name of a cluster in the clusters file that has TLS settings for this endpoint. */
@@ -62,10 +65,13 @@ export function parseEndpoints(texts: readonly string[]): ParsedUrl {
   }
   if (endpoints.length > ENDPOINTS_MAX)
     throw new UsageError(`too many endpoints: got ${endpoints.length}, but the limit is ${ENDPOINTS_MAX}`);
+  const { region, failover } = lists.find((list) => list.region ?? list.failover) ?? {};
   return {
     endpoints: endpoints.length > 0 ? [...new Set(endpoints)] : [DEFAULT_ENDPOINT],
     // If one URL asks for TLS, every endpoint uses it, so that a failover can't fall back to plaintext.
     isTls: lists.some((list) => list.isTls),
+    ...(region !== undefined && { region }),
+    ...(failover !== undefined && { failover }),
   };
 }
 
@@ -129,15 +135,19 @@ export class ClusterClient {
 
   /**
    * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. If all attempts fail
-   * and any of them may have been applied, the reported outcome is unknown.
+   * and any of them may have been applied, the reported outcome is unknown. After such an attempt, the write skips the endpoints
+   * that `mayRetryAt` rejects.
    */
-  async write<Response>(ask: (node: Node, isAgain: boolean) => Promise<Response>): Promise<Response> {
-    return this.#attempt(true, ask);
+  async write<Response>(
+    ask: (node: Node, isAgain: boolean) => Promise<Response>,
+    mayRetryAt?: RetryCheck,
+  ): Promise<Response> {
+    return this.#attempt(true, ask, mayRetryAt);
   }
 
   /** Like {@link write}, but for a write without a request ID. Doesn't fail over once a node may have received the write. */
   async writeOnce<Response>(ask: (node: Node) => Promise<Response>): Promise<Response> {
-    return this.#attempt(true, ask, true);
+    return this.#attempt(true, ask, async () => false);
   }
 
   /** Runs `ask` against one endpoint, without failover. Throws CallFailure. */
@@ -224,17 +234,19 @@ export class ClusterClient {
   async #attempt<Response>(
     writes: boolean,
     ask: (node: Node, isAgain: boolean) => Promise<Response>,
-    isOnce = false,
+    mayRetryAt?: RetryCheck,
   ): Promise<Response> {
-    let mayHaveHappened = false;
+    /** The first endpoint that may have applied the write. */
+    let origin: string | undefined;
     let last: CallFailure | undefined;
     for (const endpoint of this.endpoints) {
+      if (origin !== undefined && (await mayRetryAt?.(this, origin, endpoint)) === false) continue;
       try {
         const isAgain = last !== undefined;
         return await this.at(endpoint, writes, (node) => ask(node, isAgain));
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
-        const failure = mayHaveHappened ? error.afterUnknown() : error;
+        const failure = origin !== undefined ? error.afterUnknown() : error;
         // Keep an earlier configuration or overload error, because it is more useful than a report that this node is unreachable.
         const saysLess =
           (last?.isMistake === true || last?.reason === 'NODE_OVERLOADED') &&
@@ -244,8 +256,8 @@ export class ClusterClient {
         // Also fail over on NODE_OVERLOADED. That reason covers both an overloaded node and one that can't load the identity
         // provider's keys.
         const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
-        if (!mayWorkElsewhere || (isOnce && error.outcome === 'unknown')) break;
-        if (error.outcome === 'unknown') mayHaveHappened = true;
+        if (!mayWorkElsewhere) break;
+        if (error.outcome === 'unknown') origin ??= endpoint;
       }
     }
     throw last as CallFailure;

@@ -6,6 +6,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
+import type { ParsedUrl } from '../../../clients/typescript/src/url.ts';
 import { readTextFile } from '../../config/text-file.ts';
 import { checkPrivateKey, firstCertificateIn, normalizePem } from '../../tls/pem.ts';
 import { expandHome } from '../home-path.ts';
@@ -25,6 +26,8 @@ export interface TargetFlags {
 
 export interface ConnectionSettings {
   readonly endpoints: readonly string[];
+  /** The command's region followed by its failover regions. Empty if the command may use every endpoint. */
+  readonly regions: readonly string[];
   /** Undefined for plaintext. */
   readonly tls: ClientTls | undefined;
   readonly token: TokenSource | undefined;
@@ -75,17 +78,29 @@ export async function connectionSettings(
     fileNames.every((name) => files[name] === undefined);
   const cluster = named !== undefined || saysNothing ? await namedCluster(named, environment) : undefined;
   const given = flags.endpoint.length > 0 ? flags.endpoint : endpoint === undefined ? undefined : [endpoint];
-  const { endpoints, isTls } = parseEndpoints(given ?? cluster?.endpoints ?? []);
+  const url = parseEndpoints(given ?? cluster?.endpoints ?? []);
+  const { endpoints, isTls } = url;
   // A cluster that uses TLS keeps using it when --endpoint selects one of its nodes.
   const defaults = isTls || hasTlsUrl(cluster) ? { ca: systemAuthorities } : {};
   const tls = readTls({ ...defaults, ...cluster, ...withoutUndefined(files) });
   const chosenToken = token ?? cluster?.token;
   return {
     endpoints,
+    // The region variables belong to KINDRED_ENDPOINT, so that --endpoint can always reach a node of another region.
+    regions: regionsOf(url, endpoint !== undefined && flags.endpoint.length === 0 ? environment : {}),
     tls,
     token: chosenToken === undefined ? undefined : tokenSource(chosenToken),
     secureClusterAt: (at) => secureClusterAt(at, environment),
   };
+}
+
+function regionsOf(url: ParsedUrl, environment: Terminal['environment']): readonly string[] {
+  const region = environment['KINDRED_REGION'] || url.region;
+  const listed = environment['KINDRED_FAILOVER'];
+  const failover = listed ? listed.split(',').map((name) => name.trim()) : (url.failover ?? []);
+  if (region === undefined && failover.length > 0)
+    throw new UsageError('failover requires a region: add region=NAME to the URL, or set KINDRED_REGION');
+  return region === undefined ? [] : [region, ...failover];
 }
 
 async function secureClusterAt(

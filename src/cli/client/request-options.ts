@@ -23,6 +23,7 @@ import { readStdin, type Terminal, UsageError } from '../output/terminal.ts';
 import { ClusterClient } from './client.ts';
 import { connectionSettings, type TargetFlags } from './connection-settings.ts';
 import { CallFailure } from './failure.ts';
+import { endpointsInRegion } from './regions.ts';
 
 export interface ConnectionFlags extends TargetFlags {
   readonly timeout: string;
@@ -237,14 +238,20 @@ export function conditionOf(flags: ConditionFlags): { condition?: Condition } {
 }
 
 export async function openClient(flags: ConnectionFlags, terminal: Terminal): Promise<ClusterClient> {
-  const { endpoints, ...settings } = await connectionSettings(flags, terminal.environment);
+  const { endpoints, regions, ...settings } = await connectionSettings(flags, terminal.environment);
   const timeoutMs = parseDurationMs(flags.timeout, '--timeout');
   if (timeoutMs > TIMEOUT_MS_MAX) {
     throw new UsageError(
       `--timeout is "${flags.timeout}", but must be at most 1h; nodes also cap it at their timeouts.request_ms_max`,
     );
   }
-  return new ClusterClient(endpoints, { timeoutMs, ...settings });
+  const client = new ClusterClient(endpoints, { timeoutMs, ...settings });
+  const [home, ...failover] = regions;
+  if (home === undefined) return client;
+  const chosen = await endpointsInRegion(client, home, failover).finally(() => client.close());
+  if (chosen.region !== home)
+    terminal.err(`region ${home} has no ready node, so this command uses region ${chosen.region}\n`);
+  return new ClusterClient(chosen.endpoints, { timeoutMs, ...settings });
 }
 
 export function encodingOf(flags: { readonly base64?: boolean; readonly hex?: boolean }): ByteEncoding {

@@ -4,7 +4,7 @@ import { type Command, Option } from 'commander';
 import type { Duration } from '../../gen/google/protobuf/duration.ts';
 import { KeyValueServiceDefinition, PutRequest, type TouchRequest } from '../../gen/kindred/v1/kv.ts';
 import type { Dot, Key, WriteOptions, WriteReport } from '../../gen/kindred/v1/types.ts';
-import type { Node } from '../client/client.ts';
+import type { Node, RetryCheck } from '../client/client.ts';
 import type { RangeDeletionFlags } from '../client/range-deletion.ts';
 import {
   addConditionOptions,
@@ -169,10 +169,11 @@ export function sendWrite<Response>(
   run: CommandRun<WriteFlags>,
   options: WriteOptions,
   send: (node: Node, options: WriteOptions) => Promise<Response>,
+  mayRetryAt?: RetryCheck,
 ): Promise<Response> {
   run.beginWrite(options);
   const isIdReused = run.flags.requestId !== undefined;
-  return run.client.write((node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }));
+  return run.client.write((node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }), mayRetryAt);
 }
 
 function checkIsOneKey(flags: RangeDeletionFlags): void {

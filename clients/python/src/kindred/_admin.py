@@ -46,7 +46,8 @@ def ensure_bucket(operations: Operations, name: str, settings: BucketSettings) -
     if "default_ttl" in wanted:
         wanted["default_ttl"] = round(duration("default_ttl", wanted["default_ttl"]) / _MILLISECOND)
     if "copies" in wanted:
-        wanted["copies"] = _copies_text(wanted["copies"])
+        # The server would treat empty text as unset and use the default regions. It rejects an empty map.
+        wanted["copies"] = _copies_text(wanted["copies"]) or "{}"
     request = cluster_pb2.CreateBucketRequest(
         name=name, settings={_CONFIGURATION_NAMES.get(each, each): _text(wanted[each]) for each in wanted}
     )

@@ -44,6 +44,7 @@ class FailoverPolicy:
             self.region = home
         elif usable and self.region not in usable and now - self._down_since >= _SWITCH_AFTER_S:
             self.region = usable[0]
-        if self.region in usable:
+        # The two seconds don't run while no region is usable, because the client's own network may be down.
+        self.switching = bool(usable) and self.region not in usable
+        if not self.switching:
             self._down_since = None
-        self.switching = self._down_since is not None and bool(usable)

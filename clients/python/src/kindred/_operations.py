@@ -55,6 +55,7 @@ class Operations:
         self.settings = settings
         self.requests = Requests(settings)
         self.endpoints = endpoints
+        endpoints.regions.users.add(self)
         self.placements = placements
         self.clock = clock
         self.jitter = jitter

@@ -6,6 +6,7 @@ import math
 import re
 import threading
 import time
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
@@ -38,6 +39,8 @@ class Regions:
         """True if an update's read has shown that the cluster has regions."""
         self.on_switch: set[Callable[[], object]] = set()
         """The functions that drop whatever belongs to the previous region."""
+        self.users: weakref.WeakSet[object] = weakref.WeakSet()
+        """Probing ends once these are garbage-collected, even if the program never closes the client."""
         self._endpoints = endpoints
         self._region_of: dict[str, str] = {}
         """The region of each known address. It is empty for a node of a cluster without regions."""
@@ -170,7 +173,7 @@ class Regions:
             except Exception:
                 # The program's token function or callback has raised. Failover must keep working.
                 log.exception("Checking the regions of a Kindred cluster failed")
-            if self._closed.wait(_PROBE_INTERVAL_S):
+            if self._closed.wait(_PROBE_INTERVAL_S) or not self.users:
                 break
         for channel in channels.values():
             channel.raw.close()

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 from kindred._operations import Operations
 from kindred._steps import Steps
+from kindred.errors import KindredError, Reason
 from kindred.options import Consistency, ReadOptions, WriteOptions
 from kindred.values import Context, GetResult
 
@@ -34,16 +35,31 @@ def read_majority(
     """
     settings, regions = operations.settings, operations.endpoints.regions
     default = settings.read.consistency if settings.read else None
-    local = write is not None and write.consistency in _LOCAL
-    if not local and (
+    if write is not None and write.consistency in _LOCAL:
+        read = ReadOptions(Consistency.LOCAL_QUORUM)
+        return (yield from operations.get(bucket, key, read, min_context)), read
+    read = ReadOptions(Consistency.QUORUM)
+    failure = None
+    if not (
         regions.policy or regions.seen or default in _REGIONAL or settings.write.consistency in _REGIONAL
     ):
-        inheriting = operations.with_settings(replace(settings, read=ReadOptions(default)))
-        seen = yield from inheriting.get(bucket, key, None, min_context)
-        if seen.report.achieved in _MAJORITIES:
-            return seen, ReadOptions(seen.report.achieved)
-        local = seen.report.achieved in _LOCAL
-    read = ReadOptions(Consistency.LOCAL_QUORUM if local else Consistency.QUORUM)
-    seen = yield from operations.get(bucket, key, read, min_context)
+        try:
+            seen = yield from operations.get(bucket, key, read, min_context)
+        except KindredError as error:
+            # The cluster may have regions that are cut off from each other. The next read reveals that.
+            if error.reason is not Reason.NOT_ENOUGH_REPLICAS:
+                raise
+            failure = error
+        else:
+            regions.seen = regions.seen or bool(seen.report.region)
+            return seen, read
+    inheriting = operations.with_settings(replace(settings, read=ReadOptions(default)))
+    seen = yield from inheriting.get(bucket, key, None, min_context)
+    if failure is not None and not seen.report.region:
+        raise failure
     regions.seen = regions.seen or bool(seen.report.region)
-    return seen, read
+    if seen.report.achieved in _MAJORITIES:
+        return seen, ReadOptions(seen.report.achieved)
+    if seen.report.achieved in _LOCAL:
+        read = ReadOptions(Consistency.LOCAL_QUORUM)
+    return (yield from operations.get(bucket, key, read, min_context)), read

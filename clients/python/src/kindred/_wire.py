@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
+from dataclasses import fields
 from datetime import datetime, timedelta, timezone
 from typing import Any
 
@@ -18,7 +19,9 @@ from kindred.errors import (
     KindredError,
     Outcome,
     Reason,
+    RegionalErrorDetail,
     ReplicaFailure,
+    in_region,
 )
 from kindred.options import Blind, CompareAndDeleteOptions, Consistency, ReadOptions, WriteOptions
 from kindred.v1 import kv_pb2, types_pb2
@@ -33,6 +36,8 @@ from kindred.values import (
     Merged,
     PutResult,
     ReadReport,
+    RegionalReadReport,
+    RegionalWriteReport,
     TouchResult,
     Value,
     ValueLike,
@@ -329,7 +334,7 @@ def write_outcome(response: kv_pb2.GetWriteOutcomeResponse) -> WriteOutcome:
 
 
 def error_detail(detail: types_pb2.ErrorDetail) -> ErrorDetail:
-    return ErrorDetail(
+    plain = ErrorDetail(
         reason=Reason(detail.reason),
         outcome=Outcome(detail.write_outcome),
         safe_to_retry=detail.safe_to_retry,
@@ -341,7 +346,11 @@ def error_detail(detail: types_pb2.ErrorDetail) -> ErrorDetail:
         topology_epoch=detail.topology_epoch,
         context=Context(detail.context) if detail.context else None,
         field=detail.field,
-        region=detail.region,
+    )
+    if not detail.region:
+        return plain
+    return in_region(
+        RegionalErrorDetail, (getattr(plain, each.name) for each in fields(plain)), detail.region
     )
 
 
@@ -382,7 +391,7 @@ def _level(number: int) -> Consistency | None:
 
 
 def _read_report(report: types_pb2.ReadReport) -> ReadReport:
-    return ReadReport(
+    plain = ReadReport(
         _level(report.achieved),
         report.replicas_asked,
         report.replicas_answered,
@@ -390,12 +399,12 @@ def _read_report(report: types_pb2.ReadReport) -> ReadReport:
         report.repair_started,
         report.coordinator,
         report.topology_epoch,
-        report.region,
     )
+    return in_region(RegionalReadReport, plain, report.region) if report.region else plain
 
 
 def _write_report(report: types_pb2.WriteReport) -> WriteReport:
-    return WriteReport(
+    plain = WriteReport(
         _level(report.achieved),
         report.acked,
         report.hinted,
@@ -403,5 +412,5 @@ def _write_report(report: types_pb2.WriteReport) -> WriteReport:
         report.replayed,
         report.coordinator,
         report.topology_epoch,
-        report.region,
     )
+    return in_region(RegionalWriteReport, plain, report.region) if report.region else plain

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, fields
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 
 if TYPE_CHECKING:
     from kindred.values import Context, PutResult, Version
+
+_T = TypeVar("_T")
 
 
 class Reason(enum.Enum):
@@ -94,8 +96,27 @@ class ErrorDetail:
     """The context of the stored state. Set for CONFLICT, KEY_EXISTS, TOO_MANY_SIBLINGS and TYPE_MISMATCH."""
     field: str
     """The path of the rejected field."""
-    region: str = ""
-    """The region that has too few replicas, if the level counts them by region."""
+
+    @property
+    def region(self) -> str:
+        """The region that has too few replicas, if the level counts them by region."""
+        return getattr(self, "_region", "")
+
+
+class RegionalErrorDetail(ErrorDetail):
+    """Holds the region outside the dataclass's fields, which programs may unpack or store."""
+
+    _region: str = ""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return in_region, (type(self), tuple(getattr(self, each.name) for each in fields(self)), self.region)
+
+
+def in_region(kind: Callable[..., _T], values: Iterable[object], region: str) -> _T:
+    """Creates a report or an error detail that has a region."""
+    made = kind(*values)
+    vars(made)["_region"] = region
+    return made
 
 
 class _PicklableError(Exception):

@@ -149,8 +149,11 @@ class ReadReport(NamedTuple):
     repair_started: bool
     coordinator: str
     topology_epoch: int
-    region: str = ""
-    """The region that local levels referred to. Empty without regions and for linearizable buckets."""
+
+    @property
+    def region(self) -> str:
+        """The region that local levels referred to. Empty without regions and for linearizable buckets."""
+        return getattr(self, "_region", "")
 
 
 class WriteReport(NamedTuple):
@@ -165,8 +168,20 @@ class WriteReport(NamedTuple):
     """True if the server recognized the request ID and returned the result of an earlier attempt."""
     coordinator: str
     topology_epoch: int
-    region: str = ""
-    """The region that local levels referred to. Empty without regions and for linearizable buckets."""
+
+    @property
+    def region(self) -> str:
+        """The region that local levels referred to. Empty without regions and for linearizable buckets."""
+        return getattr(self, "_region", "")
+
+
+# The region is not an item of a report, because programs unpack these tuples. A subclass can hold attributes.
+class RegionalReadReport(ReadReport):
+    _region: str = ""
+
+
+class RegionalWriteReport(WriteReport):
+    _region: str = ""
 
 
 class Found:

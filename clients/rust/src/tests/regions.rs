@@ -7,7 +7,7 @@ use tokio_stream::StreamExt as _;
 use tonic::Code;
 
 use super::node::{Node, Reply, failure};
-use super::{Op, client_of, found};
+use super::{Op, OpResult, client_of, found};
 use crate::failover_policy::{FailoverPolicy, NodeHealth};
 use crate::proto::{self, ErrorReason, WriteOutcome};
 use crate::{ClientBuilder, ConsistencyLevel, Outcome};
@@ -135,4 +135,36 @@ async fn an_uncertain_update_stays_in_its_region() {
     let error = client.counter("default", "k").add(1).await.unwrap_err();
     assert_eq!(error.outcome(), Some(Outcome::Unknown));
     assert_eq!(us.received().len().abs_diff(eu.received().len()), 4);
+}
+
+#[tokio::test]
+async fn a_first_update_survives_a_cut_only_with_regions() {
+    for region in [Some("eu"), None] {
+        let node = Node::start(move |op| match op {
+            Op::Get(get) if get.options.as_ref().is_some_and(|it| it.strength.is_some()) => {
+                Reply::Fail(failure(
+                    Code::Unavailable,
+                    ErrorReason::NotEnoughReplicas,
+                    WriteOutcome::Unspecified,
+                ))
+            }
+            _ => Reply::Success(OpResult::Get(proto::GetResponse {
+                state: proto::get_response::State::Absent.into(),
+                report: Some(proto::ReadReport {
+                    achieved: ConsistencyLevel::LocalQuorum.into(),
+                    region: region.map(str::to_owned),
+                    ..proto::ReadReport::default()
+                }),
+                ..proto::GetResponse::default()
+            })),
+        })
+        .await;
+        let client = client_of(&[&node]).timeout(TIMEOUT);
+        let client = client.connect().await.unwrap();
+        let result = client.update("default", "k", |_| crate::Change::Keep).await;
+        assert_eq!(
+            result.err().map(|error| error.reason()),
+            region.is_none().then_some(ErrorReason::NotEnoughReplicas)
+        );
+    }
 }

@@ -74,7 +74,10 @@ public final class BucketSettings {
    * @return a copy with the new setting
    */
   public BucketSettings withCopies(Map<String, Integer> copies) {
-    return with("copies", text(copies));
+    // The server would treat empty text as unset and use the default regions. It rejects an empty
+    // map.
+    String text = text(copies);
+    return with("copies", text.isEmpty() ? "{}" : text);
   }
 
   /**

@@ -20,7 +20,6 @@ import java.util.Optional;
  *     KEY_EXISTS, a put with this context replaces those versions. After TYPE_MISMATCH, use it to
  *     delete the key.
  * @param field the path of the rejected argument, such as {@code key.key}, or empty
- * @param region the region that has too few replicas, if the level counts them by region
  */
 public record ErrorDetail(
     ErrorReason reason,
@@ -33,50 +32,7 @@ public record ErrorDetail(
     List<ReplicaFailure> failures,
     long topologyEpoch,
     Optional<CausalContext> context,
-    String field,
-    Optional<String> region) {
-
-  /**
-   * Creates an instance without a region.
-   *
-   * @param reason see {@link #reason()}
-   * @param writeOutcome see {@link #writeOutcome()}
-   * @param safeToRetry see {@link #safeToRetry()}
-   * @param retryAfter see {@link #retryAfter()}
-   * @param required see {@link #required()}
-   * @param alive see {@link #alive()}
-   * @param answered see {@link #answered()}
-   * @param failures see {@link #failures()}
-   * @param topologyEpoch see {@link #topologyEpoch()}
-   * @param context see {@link #context()}
-   * @param field see {@link #field()}
-   */
-  public ErrorDetail(
-      ErrorReason reason,
-      WriteOutcome writeOutcome,
-      boolean safeToRetry,
-      Optional<Duration> retryAfter,
-      int required,
-      int alive,
-      int answered,
-      List<ReplicaFailure> failures,
-      long topologyEpoch,
-      Optional<CausalContext> context,
-      String field) {
-    this(
-        reason,
-        writeOutcome,
-        safeToRetry,
-        retryAfter,
-        required,
-        alive,
-        answered,
-        failures,
-        topologyEpoch,
-        context,
-        field,
-        Optional.empty());
-  }
+    String field) {
 
   public ErrorDetail {
     failures = List.copyOf(failures);

@@ -68,9 +68,11 @@ final class FailoverPolicy {
         && nowMillis - downSince >= SWITCH_AFTER_MILLIS) {
       region = usable.get(0);
     }
-    if (usable.contains(region)) {
+    // The two seconds don't run while no region is usable, because the client's own network may be
+    // down.
+    switching = !usable.isEmpty() && !usable.contains(region);
+    if (!switching) {
       downSince = null;
     }
-    switching = downSince != null && !usable.isEmpty();
   }
 }

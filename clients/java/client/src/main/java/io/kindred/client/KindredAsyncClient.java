@@ -79,6 +79,9 @@ public final class KindredAsyncClient implements AutoCloseable {
         options,
         response -> {
           engine.observe(key, response.getReport().getTopologyEpoch());
+          if (!response.getReport().getRegion().isEmpty()) {
+            engine.pool().regions().seen();
+          }
           return Responses.get(response);
         });
   }
@@ -503,6 +506,16 @@ public final class KindredAsyncClient implements AutoCloseable {
 
   WriteOptions defaultWrite() {
     return defaultWrite;
+  }
+
+  /**
+   * Returns the region that the client is using, which local consistency levels refer to. It
+   * changes after a failover.
+   *
+   * @return the region, or empty if the client was built without one
+   */
+  public Optional<String> region() {
+    return engine.pool().regions().current();
   }
 
   /** Closes all connections. In-flight operations fail, so close pipelines first. */

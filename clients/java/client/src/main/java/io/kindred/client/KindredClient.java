@@ -567,6 +567,16 @@ public final class KindredClient implements AutoCloseable {
     return async.pipeline(inFlightMax);
   }
 
+  /**
+   * Returns the region that the client is using, which local consistency levels refer to. It
+   * changes after a failover.
+   *
+   * @return the region, or empty if the client was built without one
+   */
+  public Optional<String> region() {
+    return async.region();
+  }
+
   /** Closes all connections. In-flight operations fail, so close pipelines first. */
   @Override
   public void close() {

@@ -61,6 +61,10 @@ final class Regions {
     Context.ROOT.run(() -> probeAll(names.size() > 1, engine, notify));
   }
 
+  Optional<String> current() {
+    return Optional.ofNullable(current);
+  }
+
   /** Returns the listed endpoints that calls may use. */
   List<Endpoint> active() {
     return active;
@@ -77,13 +81,15 @@ final class Regions {
     return pending;
   }
 
-  /** Returns true if the options or an update's read have shown that the cluster has regions. */
+  /** Returns true if the options or a read have shown that the cluster has regions. */
   boolean exist() {
     return seen || current != null;
   }
 
   void seen() {
-    seen = true;
+    if (!seen) {
+      seen = true;
+    }
   }
 
   /** Returns the tasks that drop whatever belongs to the previous region. Callers add to it. */

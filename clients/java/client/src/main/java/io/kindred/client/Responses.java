@@ -162,12 +162,7 @@ final class Responses {
             .toList(),
         detail.getTopologyEpoch(),
         context(detail.getContext()),
-        detail.getField(),
-        region(detail.getRegion()));
-  }
-
-  private static Optional<String> region(String name) {
-    return name.isEmpty() ? Optional.empty() : Optional.of(name);
+        detail.getField());
   }
 
   private static Version version(io.kindred.v1.Version version) {
@@ -202,8 +197,7 @@ final class Responses {
         report.getReplicasAgreed(),
         report.getRepairStarted(),
         report.getCoordinator(),
-        report.getTopologyEpoch(),
-        region(report.getRegion()));
+        report.getTopologyEpoch());
   }
 
   private static WriteReport writeReport(io.kindred.v1.WriteReport report) {
@@ -214,8 +208,7 @@ final class Responses {
         report.getSynced(),
         report.getReplayed(),
         report.getCoordinator(),
-        report.getTopologyEpoch(),
-        region(report.getRegion()));
+        report.getTopologyEpoch());
   }
 
   private static Optional<Consistency> level(ConsistencyLevel level) {

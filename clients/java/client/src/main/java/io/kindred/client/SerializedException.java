@@ -123,8 +123,7 @@ record SerializedException(
       List<ReplicaFailure> failures,
       long topologyEpoch,
       CausalContext context,
-      String field,
-      String region)
+      String field)
       implements Serializable {
 
     static Detail of(ErrorDetail detail) {
@@ -139,8 +138,7 @@ record SerializedException(
           detail.failures(),
           detail.topologyEpoch(),
           detail.context().orElse(null),
-          detail.field(),
-          detail.region().orElse(null));
+          detail.field());
     }
 
     ErrorDetail restore() {
@@ -155,8 +153,7 @@ record SerializedException(
           failures,
           topologyEpoch,
           Optional.ofNullable(context),
-          field,
-          Optional.ofNullable(region));
+          field);
     }
   }
 }

@@ -14,8 +14,6 @@ import java.util.Optional;
  *     earlier attempt
  * @param coordinator the ID of the node that coordinated the write
  * @param topologyEpoch the map version that was used to choose the replicas
- * @param region the region that local levels referred to, or empty without regions and for
- *     linearizable buckets
  */
 public record WriteReport(
     Optional<Consistency> achieved,
@@ -24,28 +22,4 @@ public record WriteReport(
     int synced,
     boolean replayed,
     String coordinator,
-    long topologyEpoch,
-    Optional<String> region) {
-
-  /**
-   * Creates an instance without a region.
-   *
-   * @param achieved see {@link #achieved()}
-   * @param acked see {@link #acked()}
-   * @param hinted see {@link #hinted()}
-   * @param synced see {@link #synced()}
-   * @param replayed see {@link #replayed()}
-   * @param coordinator see {@link #coordinator()}
-   * @param topologyEpoch see {@link #topologyEpoch()}
-   */
-  public WriteReport(
-      Optional<Consistency> achieved,
-      int acked,
-      int hinted,
-      int synced,
-      boolean replayed,
-      String coordinator,
-      long topologyEpoch) {
-    this(achieved, acked, hinted, synced, replayed, coordinator, topologyEpoch, Optional.empty());
-  }
-}
+    long topologyEpoch) {}

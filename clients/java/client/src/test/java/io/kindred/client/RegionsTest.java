@@ -9,6 +9,7 @@ import com.google.protobuf.ByteString;
 import io.grpc.Status;
 import io.grpc.inprocess.InProcessChannelBuilder;
 import io.kindred.client.FailoverPolicy.NodeHealth;
+import io.kindred.v1.Bucket;
 import io.kindred.v1.ConsistencyLevel;
 import io.kindred.v1.RegionStatus;
 import io.kindred.v1.WatchResponse;
@@ -119,6 +120,7 @@ class RegionsTest {
       eu.region = RegionStatus.newBuilder().setRegion("eu").build();
       events.next();
       assertEquals("eu us", change.get());
+      assertEquals("us", client.region().orElseThrow());
       assertEquals("eu", us.watches.get(0).getResumeToken().toStringUtf8());
       assertEquals(
           ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM, us.watches.get(0).getConsistency());
@@ -132,6 +134,84 @@ class RegionsTest {
           assertThrows(KindredException.class, () -> client.counter("default", "k").add(1));
       assertEquals(WriteOutcome.UNKNOWN, error.outcome());
       assertEquals(4, Math.abs(us.updates.size() - eu.updates.size()));
+    }
+  }
+
+  /** A new component would break the record patterns in existing programs. */
+  @Test
+  void releasedRecordsKeepTheirComponents() {
+    assertEquals(7, ReadReport.class.getRecordComponents().length);
+    assertEquals(7, WriteReport.class.getRecordComponents().length);
+    assertEquals(11, ErrorDetail.class.getRecordComponents().length);
+  }
+
+  @Test
+  void aFirstUpdateSurvivesACutOnlyWithRegions() {
+    cutOff(eu, "eu");
+    cutOff(us, "");
+    try (KindredClient regional = clientOf(eu);
+        KindredClient plain = clientOf(us)) {
+      regional.update(KEY, current -> Update.keep());
+      KindredException error =
+          assertThrows(KindredException.class, () -> plain.update(KEY, current -> Update.keep()));
+      assertEquals(ErrorReason.NOT_ENOUGH_REPLICAS, error.reason());
+    }
+  }
+
+  private static KindredClient clientOf(ScriptedNode node) {
+    return KindredClient.builder()
+        .endpoints(node.name())
+        .timeout(Duration.ofMinutes(1))
+        .channels(InProcessChannelBuilder::forName)
+        .build();
+  }
+
+  /** Makes a node reject every read that doesn't use the bucket's level, which is local. */
+  private static void cutOff(ScriptedNode node, String region) {
+    io.kindred.v1.ErrorDetail.Builder tooFew =
+        io.kindred.v1.ErrorDetail.newBuilder()
+            .setReason(io.kindred.v1.ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS)
+            .setRegion(region);
+    io.kindred.v1.ReadReport.Builder report =
+        io.kindred.v1.ReadReport.newBuilder()
+            .setAchieved(ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM)
+            .setRegion(region);
+    node.onGet =
+        (request, observer) -> {
+          if (request.getOptions().hasConsistency()) {
+            observer.onError(ScriptedNode.failure(Status.Code.UNAVAILABLE, tooFew));
+          } else {
+            ScriptedNode.succeed(
+                observer, ScriptedNode.absent("c").toBuilder().setReport(report).build());
+          }
+        };
+  }
+
+  @Test
+  void bucketSettingsIncludeCopiesAndTheLeaderRegion() {
+    BucketSettings settings =
+        BucketSettings.DEFAULT.withCopies(Map.of("us", 2, "ap", 0, "eu", 3)).withLeaderRegion("us");
+    assertEquals(Map.of("copies", "eu=3,us=2", "leader_region", "us"), settings.asMap());
+    assertEquals("{}", settings.withCopies(Map.of("eu", 0)).asMap().get("copies"));
+    Bucket.Builder bucket = Bucket.newBuilder().putCopies("eu", 3);
+    assertEquals(
+        List.of("copies is eu=3 instead of eu=3,us=2", "leader_region is unset instead of us"),
+        settings.differences(bucket.build()));
+    assertEquals(
+        List.of(), settings.differences(bucket.putCopies("us", 2).setLeaderRegion("us").build()));
+  }
+
+  @Test
+  void aRangeDeletionIsLocalOnlyOnRequest() {
+    try (KindredClient client = clientOf(eu)) {
+      TypedBucket<String> bucket = client.bucket("default", String.class);
+      bucket.deletePrefix("a");
+      bucket.deletePrefixLocally("a");
+      bucket.deleteAll();
+      bucket.deleteAllLocally();
+      assertEquals(
+          List.of(false, true, false, true),
+          eu.rangeDeletions.stream().map(request -> request.getLocal()).toList());
     }
   }
 }

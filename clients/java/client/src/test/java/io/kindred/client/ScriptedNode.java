@@ -26,7 +26,9 @@ import io.kindred.v1.GetResponse;
 import io.kindred.v1.GetTopologyRequest;
 import io.kindred.v1.GetTopologyResponse;
 import io.kindred.v1.KeyValueServiceGrpc.KeyValueServiceImplBase;
+import io.kindred.v1.LongRunning;
 import io.kindred.v1.MergedValue;
+import io.kindred.v1.OperationServiceGrpc.OperationServiceImplBase;
 import io.kindred.v1.PipelineRequest;
 import io.kindred.v1.PipelineResponse;
 import io.kindred.v1.PutRequest;
@@ -34,6 +36,8 @@ import io.kindred.v1.PutResponse;
 import io.kindred.v1.RegionStatus;
 import io.kindred.v1.ScanRequest;
 import io.kindred.v1.ScanResponse;
+import io.kindred.v1.StartDeleteRequest;
+import io.kindred.v1.StartDeleteResponse;
 import io.kindred.v1.TopologyServiceGrpc.TopologyServiceImplBase;
 import io.kindred.v1.TouchRequest;
 import io.kindred.v1.TouchResponse;
@@ -61,6 +65,7 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
   final List<BatchWriteRequest> batchWrites = new CopyOnWriteArrayList<>();
   final List<ScanRequest> scans = new CopyOnWriteArrayList<>();
   final List<WatchRequest> watches = new CopyOnWriteArrayList<>();
+  final List<StartDeleteRequest> rangeDeletions = new CopyOnWriteArrayList<>();
   final List<Metadata> headers = new CopyOnWriteArrayList<>();
 
   volatile BiConsumer<GetRequest, StreamObserver<GetResponse>> onGet =
@@ -94,6 +99,7 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
               .addService(this)
               .addService(new Topology())
               .addService(new Watches())
+              .addService(new Deletions())
               .build()
               .start();
     } catch (IOException e) {
@@ -247,6 +253,16 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
       } else {
         succeed(observer, placement);
       }
+    }
+  }
+
+  private final class Deletions extends OperationServiceImplBase {
+    @Override
+    public void startDelete(
+        StartDeleteRequest request, StreamObserver<StartDeleteResponse> observer) {
+      rangeDeletions.add(request);
+      LongRunning.Builder done = LongRunning.newBuilder().setState(LongRunning.State.STATE_DONE);
+      succeed(observer, StartDeleteResponse.newBuilder().setOperation(done).build());
     }
   }
 

@@ -1,0 +1,71 @@
+import { ServerError, Status } from 'nice-grpc';
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
+import { GetTopologyResponse } from '../../../clients/typescript/src/gen/kindred/v1/topology.ts';
+import { FakeNode, found } from '../../../clients/typescript/test/support/fake-node.ts';
+import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
+
+const nodes = new Map<string, FakeNode>();
+let unready: string[];
+let updated: string[];
+const addresses = (...names: string[]): string => names.map((name) => nodes.get(name)?.address).join(',');
+const regionOf = (name: string): string => name.replace(/\d/, '');
+
+beforeAll(async () => {
+  for (const name of ['us1', 'eu1', 'eu2', '1', '2']) {
+    const region = regionOf(name);
+    const node = await FakeNode.start({
+      getTopology: async () =>
+        GetTopologyResponse.fromPartial({
+          regionStatus: region === '' ? undefined : { region, ready: !unready.includes(region) },
+          topology: { nodes: [...nodes].map(([id, { address }]) => ({ address, datacenter: regionOf(id) })) },
+        }),
+      get: () => found(region),
+      update: () => {
+        updated.push(name);
+        throw new ServerError(Status.UNAVAILABLE, 'connection dropped');
+      },
+    });
+    nodes.set(name, node);
+  }
+});
+beforeEach(() => {
+  unready = [];
+  updated = [];
+});
+afterAll(async () => {
+  for (const node of nodes.values()) await node[Symbol.asyncDispose]();
+});
+
+test('uses the region of the URL or the environment', async () => {
+  const all = addresses('us1', 'eu1');
+  const environment = { KINDRED_REGION: 'eu' };
+  expect((await runCommandLine(`kindred://${all}?region=eu`, ['get', 'k'])).out).toBe('eu');
+  expect((await runCommandLine(`kindred://${all}?region=us`, ['get', 'k'], { environment })).out).toBe('eu');
+  expect((await runCommandLine(all, ['get', 'k', '-e', all], { environment })).out).toBe('us');
+  expect(await runCommandLine(`kindred://${all}?region=ap`, ['get', 'k'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining(`no endpoint is in region "ap" (${addresses('us1')}: us; `),
+  });
+  expect(await runCommandLine(`kindred://${all}?failover=us`, ['get', 'k'])).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('failover requires a region'),
+  });
+});
+
+test('fails over only if asked to, and says so', async () => {
+  unready = ['eu'];
+  const url = `kindred://${addresses('us1', 'eu1')}?region=eu`;
+  expect((await runCommandLine(url, ['get', 'k'])).out).toBe('eu');
+  expect(await runCommandLine(`${url}&failover=ap,us`, ['get', 'k'])).toMatchObject({
+    out: 'us',
+    err: expect.stringContaining('region eu has no ready node, so this command uses region us'),
+  });
+});
+
+test.for([
+  { listed: ['eu1', 'us1', 'eu2'], expected: ['eu1', 'eu2'] },
+  { listed: ['1', '2'], expected: ['1', '2'] },
+])('retries an uncertain CRDT update only within its region: $listed', async ({ listed, expected }) => {
+  const { code } = await runCommandLine(addresses(...listed), ['update', 'k', '--count', '1']);
+  expect({ code, updated }).toEqual({ code: 3, updated: expected });
+});
