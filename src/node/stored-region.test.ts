@@ -30,7 +30,6 @@ async function start(
       hintBytesMax: 1,
       clusterId: 'c',
       nodeId: config.node,
-      partitions: layout.partitions,
     },
   );
   if (stored !== undefined) await identity.saveClusterMap(encodeMap(stored), 10);

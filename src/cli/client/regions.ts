@@ -28,12 +28,16 @@ export async function endpointsInRegion(
       one.then((done) => isIn(home, done) && isReady(done) && resolve([done]), reject);
     Promise.all(running).then(resolve, reject);
   });
-  const region = [home, ...failover].find((name) => probes.some((one) => isIn(name, one) && isReady(one))) ?? home;
+  const region =
+    [home, ...failover].find((name) => probes.some((one) => isIn(name, one) && isReady(one))) ?? home;
   const found = probes.filter((one) => isIn(region, one));
   const first = found.find(isReady) ?? found[0];
   if (first === undefined) throw noEndpoint(home, probes);
   const listed = client.endpoints.filter((endpoint) => listedRegion(first, endpoint) === region);
-  return { region, endpoints: [...new Set([first.endpoint, ...found.map(({ endpoint }) => endpoint), ...listed])] };
+  return {
+    region,
+    endpoints: [...new Set([first.endpoint, ...found.map(({ endpoint }) => endpoint), ...listed])],
+  };
 }
 
 /** Returns true if both endpoints are known to be in the same region, or if the cluster has no regions. */

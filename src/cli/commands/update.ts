@@ -1,9 +1,9 @@
 /** `kindred update` modifies a CRDT. All changes on one command line are applied together to the same field. */
 
 import type { Command } from 'commander';
-import { isSameRegion } from '../client/regions.ts';
 import { type Change, KeyValueServiceDefinition, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
 import { Value } from '../../gen/kindred/v1/types.ts';
+import { isSameRegion } from '../client/regions.ts';
 import {
   addWriteOptions,
   collect,
@@ -82,8 +82,10 @@ async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<vo
     ttl: flags.ttl === undefined ? undefined : ttlOf(flags.ttl),
   });
   // Another region could count an update twice if its outcome is unknown.
-  const { value, dot, context, report } = await sendWrite(run, options, (node, attempt) =>
-    node.call(KeyValueServiceDefinition, 'update', { ...request, options: attempt }),
+  const { value, dot, context, report } = await sendWrite(
+    run,
+    options,
+    (node, attempt) => node.call(KeyValueServiceDefinition, 'update', { ...request, options: attempt }),
     isSameRegion,
   );
   const json = {

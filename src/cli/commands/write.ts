@@ -173,7 +173,10 @@ export function sendWrite<Response>(
 ): Promise<Response> {
   run.beginWrite(options);
   const isIdReused = run.flags.requestId !== undefined;
-  return run.client.write((node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }), mayRetryAt);
+  return run.client.write(
+    (node, isAgain) => send(node, { ...options, retry: isAgain || isIdReused }),
+    mayRetryAt,
+  );
 }
 
 function checkIsOneKey(flags: RangeDeletionFlags): void {

@@ -11,7 +11,9 @@ test('writes in flight add only a few round trips to an exchange', { tags: 'slow
   expect(tookMs / roundTripMs).toBeLessThan(15);
 });
 
-test('a catch-up of 3+3 replicas takes seconds, and sends no record once for each pair', { tags: 'slow' }, async () => {
+test('a catch-up of 3+3 replicas takes seconds, and sends no record once for each pair', {
+  tags: 'slow',
+}, async () => {
   const regions = await DistantRegions.open({ replicasPerRegion: 3, isTuned: true });
   const keys = keyNames(4_000);
   await regions.write(keys, regions.eu);

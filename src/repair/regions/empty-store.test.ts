@@ -24,7 +24,8 @@ function start(isEmpty: boolean) {
   const layout = layoutOf(eu, '[]');
   const proofs = new RegionProofs(layout, new FakeEnv().clock);
   const states = { syncState: () => undefined, putSyncState: async () => {} };
-  const store = new EmptyStore({ layout, proofs, states, onError: expect.unreachable }, true);
+  const onError = (error: unknown) => expect.unreachable(String(error));
+  const store = new EmptyStore({ layout, proofs, states, onError }, true);
   store.open({ isEmpty });
   return { layout, proofs, store };
 }
