@@ -30,6 +30,7 @@ async function start(
       hintBytesMax: 1,
       clusterId: 'c',
       nodeId: config.node,
+      partitionCount: layout.partitions,
     },
   );
   if (stored !== undefined) await identity.saveClusterMap(encodeMap(stored), 10);

@@ -199,7 +199,12 @@ test('the barrier names an unreachable member, and can skip it', async () => {
   const skipping = await kindred('us1', 'region wait us --without eu3');
   expect(skipping.out).toContain('every write at a quorum level');
   expect(await holdersInUs(keyOf('skipping'))).toEqual(us);
-  await cluster.start(['eu3']);
+
+  await cluster.stop(['eu2']);
+  const { err } = await kindred('us1', 'region wait us --without eu3');
+  expect(err).toMatch(/eu2 is unreachable from .*, and can't be skipped/);
+  expect(err).not.toContain('--without');
+  await cluster.start(['eu2', 'eu3']);
   await cluster.ready();
 });
 

@@ -126,7 +126,11 @@ function report(run: CommandRun<WaitFlags>, region: string, barrier: LongRunning
   if (done) return CLIENT_EXIT.ok;
   run.note(`error: ${region} may lack acknowledged writes: ${problem}`);
   const unreachable = /([^\s,]+(?:, [^\s,]+)*) (?:is|are) unreachable from/.exec(problem)?.[1];
-  if (unreachable !== undefined) {
+  if (unreachable !== undefined && problem.endsWith("can't be skipped")) {
+    run.note(
+      `  what to do: bring back ${unreachable} and retry, or fail over without the writes that only they have; "kindred status" shows the lag`,
+    );
+  } else if (unreachable !== undefined) {
     const without = [...json.without, ...unreachable.split(', ')].join();
     const command = clusterCommand(run.flags, 'region', 'wait', region, '--without', without);
     run.note(

@@ -259,7 +259,9 @@ class Barrier {
       unreachable.map((node) => (node === member ? this.#deps.layout.self.id : member)),
     );
     const from = [...new Set(observers)].sort().join(', ');
-    return `${nodes.join(', ')} ${nodes.length === 1 ? 'is' : 'are'} unreachable from ${from}`;
+    const text = `${nodes.join(', ')} ${nodes.length === 1 ? 'is' : 'are'} unreachable from ${from}`;
+    const skipping = { ...this.#request, without: [...this.#request.without, ...nodes] };
+    return barrierProblem(this.#deps.layout, skipping) === undefined ? text : `${text}, and can't be skipped`;
   }
 
   #isCurrent({ mapVersion, hasRestarted }: Attempt): boolean {

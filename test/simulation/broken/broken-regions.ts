@@ -88,7 +88,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'relay-uses-own-map',
-    bug: "a relay accepts and passes on a write under its own cluster map instead of the coordinator's",
+    bug: "a relay accepts and forwards a write under its own cluster map instead of the coordinator's",
     repeats: 'a write that bypasses fencing',
     patches: [
       {
@@ -117,7 +117,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'relay-passes-received-bytes',
-    bug: 'a relay passes on the record that it received instead of its merged record',
+    bug: 'a relay forwards the record that it received instead of its merged record',
     repeats: 'Riak: deleted keys return from another cluster',
     patches: [
       {

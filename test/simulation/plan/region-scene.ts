@@ -21,7 +21,12 @@ export interface Shape {
 }
 
 /** Returns a shape whose bucket `short-lived` stays in `eu`. The linearizable bucket is placed like `default`, unless it is given. */
-export function shapeOf(nodes: CopiesPlan, main: CopiesPlan, lww = main, linearizable = main): Shape {
+export function shapeOf(
+  nodes: CopiesPlan,
+  main: CopiesPlan,
+  lww: CopiesPlan = main,
+  linearizable: CopiesPlan = main,
+): Shape {
   const resident = { eu: main['eu'] ?? 1 };
   return {
     nodes,
