@@ -86,7 +86,7 @@ function removalProblems(
   return [`the removed counter is ${value}, but must be from ${least} to ${most}`];
 }
 
-/** Returns true if the quorums of two updates must share a replica. A retry may have been answered for another region's attempt. */
+/** Returns true if the quorums of two updates must share a replica. A retry may have been resolved to another region's attempt. */
 function overlap(addition: UpdateAttempt, removal: UpdateAttempt): boolean {
   const [a, b] = [addition.request, removal.request];
   if (a === undefined || b === undefined) return true;

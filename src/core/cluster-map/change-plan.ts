@@ -66,9 +66,7 @@ export function planChange(map: ClusterMap, request: ChangeRequest, hash: Hash64
 
 function named(map: ClusterMap, { nameRegion = '', ...others }: ChangeRequest, hash: Hash64): Plan {
   if (Object.values(others).some((part) => Object.keys(part).length > 0))
-    throw new PlanRejected(
-      '--name-region cannot be combined with other changes; apply it first, automatically',
-    );
+    throw new PlanRejected('--name-region cannot be combined with other changes; apply it alone first');
   const next = namedArrangement(map, nameRegion);
   return {
     kind: 'planned',

@@ -190,7 +190,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'each-quorum-reads-here',
-    bug: 'a node whose own replica is a majority of its region answers an EACH_QUORUM read alone',
+    bug: 'a node whose own replica is a majority of its region serves an EACH_QUORUM read alone',
     repeats: 'quorums that do not intersect',
     patches: [
       {

@@ -98,7 +98,7 @@ function removeRegion(random: SeededRandom): StoryPlan {
     { atMs: 0, kind: 'partition', from: ['n3'], to: us, direction: 'both', forMs: 10_000 },
     ...scene.resets(['n3'], us, 9_900),
   ];
-  const writer = { profile: 'blind', origin: 'us', levels: 'local', movePercent: 0, spanMs: 3_000 } as const;
+  const writer = { profile: 'blind', home: 'us', levels: 'local', movePercent: 0, spanMs: 3_000 } as const;
   return {
     scene,
     faults: isStranded ? stranded : [...faultsOf(scene), scene.cut('us', 200, atMs - 200)],
@@ -168,8 +168,8 @@ function clientsOf(scene: Scene): readonly ClientPlan[] {
   const local = { levels: 'local', movePercent: 0, operations: 60 } as const;
   return [
     scene.register(),
-    scene.client({ ...local, origin: 'eu', profile: 'merger' }),
-    scene.client({ ...local, origin: 'us', profile: 'merger' }),
+    scene.client({ ...local, home: 'eu', profile: 'merger' }),
+    scene.client({ ...local, home: 'us', profile: 'merger' }),
     ...scene.clients(2),
   ];
 }
