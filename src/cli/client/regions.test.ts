@@ -43,8 +43,12 @@ test('uses the region of the URL or the environment', async () => {
   expect((await runCommandLine(`kindred://${all}?region=us`, ['get', 'k'], { environment })).out).toBe('eu');
   expect((await runCommandLine(all, ['get', 'k', '-e', all], { environment })).out).toBe('us');
   expect(await runCommandLine(`kindred://${all}?region=ap`, ['get', 'k'])).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('unknown region "ap" (the regions are eu, us)'),
+  });
+  expect(await runCommandLine(`kindred://${addresses('us1')}?region=eu`, ['get', 'k'])).toMatchObject({
     code: 1,
-    err: expect.stringContaining(`no endpoint is in region "ap" (${addresses('us1')}: us; `),
+    err: expect.stringContaining(`no endpoint in region "eu" is reachable (${addresses('us1')}: us)`),
   });
   expect(await runCommandLine(`kindred://${all}?failover=us`, ['get', 'k'])).toMatchObject({
     code: 2,
@@ -59,6 +63,20 @@ test('fails over only if asked to, and says so', async () => {
   expect(await runCommandLine(`${url}&failover=ap,us`, ['get', 'k'])).toMatchObject({
     out: 'us',
     err: expect.stringContaining('region eu has no ready node, so this command uses region us'),
+  });
+});
+
+test.for([
+  ['region=eu&failover=uss', 'eu', `can't fail over to uss: unknown region "uss"`],
+  [
+    'region=ue&failover=us',
+    'us',
+    'unknown region "ue" (the regions are eu, us), so this command uses region us',
+  ],
+] as const)('points out the misspelled region in %s', async ([query, out, notice]) => {
+  expect(await runCommandLine(`kindred://${addresses('us1', 'eu1')}?${query}`, ['get', 'k'])).toMatchObject({
+    out,
+    err: expect.stringContaining(notice),
   });
 });
 

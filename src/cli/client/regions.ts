@@ -1,6 +1,7 @@
 /** Keeps a command within the region that its URL or the environment names. */
 
 import type { GetTopologyResponse } from '../../gen/kindred/v1/topology.ts';
+import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient } from './client.ts';
 import { CallFailure } from './failure.ts';
 
@@ -12,13 +13,14 @@ interface Probe {
 
 /**
  * Returns the endpoints in `home`. If that region has no ready node, returns those of the first region in `failover` that has one.
- * Throws CallFailure.
+ * Throws CallFailure or UsageError.
  */
 export async function endpointsInRegion(
   client: ClusterClient,
   home: string,
   failover: readonly string[],
-): Promise<{ readonly region: string; readonly endpoints: readonly string[] }> {
+  notify: (notice: string) => void,
+): Promise<readonly string[]> {
   const isIn = (region: string, { response }: Probe): boolean => response?.regionStatus?.region === region;
   const isReady = ({ response }: Probe): boolean => response?.regionStatus?.ready === true;
   const running = client.endpoints.map((endpoint) => probe(client, endpoint));
@@ -32,12 +34,17 @@ export async function endpointsInRegion(
     [home, ...failover].find((name) => probes.some((one) => isIn(name, one) && isReady(one))) ?? home;
   const found = probes.filter((one) => isIn(region, one));
   const first = found.find(isReady) ?? found[0];
-  if (first === undefined) throw noEndpoint(home, probes);
+  // An unknown name may be a typo, but it may also be a region that has been removed, so the command continues if it can.
+  for (const name of failover) {
+    const problem = unknownRegion(name, probes);
+    if (problem !== undefined) notify(`warning: can't fail over to ${name}: ${problem}`);
+  }
+  const problem = unknownRegion(home, probes);
+  if (first === undefined) throw problem === undefined ? noEndpoint(home, probes) : new UsageError(problem);
+  if (region !== home)
+    notify(`${problem ?? `region ${home} has no ready node`}, so this command uses region ${region}`);
   const listed = client.endpoints.filter((endpoint) => listedRegion(first, endpoint) === region);
-  return {
-    region,
-    endpoints: [...new Set([first.endpoint, ...found.map(({ endpoint }) => endpoint), ...listed])],
-  };
+  return [...new Set([first.endpoint, ...found.map(({ endpoint }) => endpoint), ...listed])];
 }
 
 /** Returns true if both endpoints are known to be in the same region, or if the cluster has no regions. */
@@ -45,6 +52,17 @@ export async function isSameRegion(client: ClusterClient, origin: string, wanted
   const found = await probe(client, wanted);
   const region = found.response?.regionStatus?.region;
   return found.response !== undefined && (region === undefined || listedRegion(found, origin) === region);
+}
+
+/** Describes the problem if a node has responded and its cluster has no such region. */
+function unknownRegion(name: string, probes: readonly Probe[]): string | undefined {
+  const response = probes.find((one) => one.response !== undefined)?.response;
+  if (response === undefined) return undefined;
+  if (response.regionStatus === undefined) return `unknown region "${name}" (the cluster has no regions)`;
+  const known = [...new Set(response.topology?.nodes.map(({ datacenter }) => datacenter))]
+    .filter(Boolean)
+    .sort();
+  return known.includes(name) ? undefined : `unknown region "${name}" (the regions are ${known.join(', ')})`;
 }
 
 function listedRegion({ response }: Probe, endpoint: string): string | undefined {
@@ -71,7 +89,7 @@ function noEndpoint(region: string, probes: readonly Probe[]): CallFailure {
       `${endpoint}: ${failure?.message ?? response?.regionStatus?.region ?? 'no region'}`,
   );
   return new CallFailure({
-    message: `no endpoint is in region "${region}" (${found.join('; ')}); to use another node, pass its address with --endpoint`,
+    message: `no endpoint in region "${region}" is reachable (${found.join('; ')}); to use another region, add failover=NAME to the URL`,
     code: 'UNAVAILABLE',
     reason: '',
     outcome: 'not-a-write',

@@ -248,10 +248,9 @@ export async function openClient(flags: ConnectionFlags, terminal: Terminal): Pr
   const client = new ClusterClient(endpoints, { timeoutMs, ...settings });
   const [home, ...failover] = regions;
   if (home === undefined) return client;
-  const chosen = await endpointsInRegion(client, home, failover).finally(() => client.close());
-  if (chosen.region !== home)
-    terminal.err(`region ${home} has no ready node, so this command uses region ${chosen.region}\n`);
-  return new ClusterClient(chosen.endpoints, { timeoutMs, ...settings });
+  const notify = (notice: string): void => terminal.err(`${notice}\n`);
+  const chosen = await endpointsInRegion(client, home, failover, notify).finally(() => client.close());
+  return new ClusterClient(chosen, { timeoutMs, ...settings });
 }
 
 export function encodingOf(flags: { readonly base64?: boolean; readonly hex?: boolean }): ByteEncoding {
