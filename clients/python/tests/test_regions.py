@@ -20,7 +20,7 @@ from kindred import KEEP, Client, Consistency, KindredError, Outcome, Reason, Wr
 from kindred._failover_policy import FailoverPolicy, NodeHealth
 from kindred._failure import Failure
 from kindred._steps import Call
-from kindred.v1 import bucket_pb2, kv_pb2, topology_pb2, types_pb2, watch_pb2
+from kindred.v1 import bucket_pb2, cluster_pb2, kv_pb2, operation_pb2, topology_pb2, types_pb2, watch_pb2
 
 CASES = json.loads((Path(__file__).parents[2] / "conformance" / "failover-policy.json").read_text())
 
@@ -154,12 +154,14 @@ def test_bucket_settings_and_local_deletion() -> None:
         missing = _wire.error_detail(types_pb2.ErrorDetail(reason=types_pb2.ERROR_REASON_BUCKET_UNKNOWN))
         create = steps.send(Failure(grpc.StatusCode.NOT_FOUND, "no such bucket", missing))
         assert isinstance(create, Call)
+        assert isinstance(create.request, cluster_pb2.CreateBucketRequest)
         assert dict(create.request.settings) == {"copies": "eu=3,us=2", "leader_region": "us"}
 
         steps = _admin.ensure_bucket(operations, "b", {"copies": {"eu": 0}})
         next(steps)
         create = steps.send(Failure(grpc.StatusCode.NOT_FOUND, "no such bucket", missing))
         assert isinstance(create, Call)
+        assert isinstance(create.request, cluster_pb2.CreateBucketRequest)
         assert create.request.settings["copies"] == "{}"
 
         steps = _admin.ensure_bucket(operations, "b", {"copies": {"eu": 3}})
@@ -170,4 +172,5 @@ def test_bucket_settings_and_local_deletion() -> None:
         for local in (False, True):
             start = next(client.bucket("b")._typed.delete_prefix("a", False, local))
             assert isinstance(start, Call)
+            assert isinstance(start.request, operation_pb2.StartDeleteRequest)
             assert (start.request.HasField("local"), start.request.local) == (local, local)

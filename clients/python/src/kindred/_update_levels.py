@@ -51,7 +51,8 @@ def read_majority(
                 raise
             failure = error
         else:
-            regions.seen = regions.seen or bool(seen.report.region)
+            if seen.report.region:
+                regions.seen = True
             return seen, read
     inheriting = operations.with_settings(replace(settings, read=ReadOptions(default)))
     seen = yield from inheriting.get(bucket, key, None, min_context)
