@@ -201,8 +201,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/api/admin/topology-service.ts',
-        was: '          homes: Array.from(placement.replicaIndexes),',
-        becomes: '          homes: Array.from(placement.replicaIndexes).slice(replication),',
+        was: '    homes,\n',
+        becomes: '    homes: homes.slice(homes.length / partitions),\n',
       },
     ],
   },
@@ -219,12 +219,12 @@ export const mutations: readonly Mutation[] = [
         file: 'src/api/admin/topology-service.ts',
         was: 'const { buckets, hash64, placementFor, viewOf } = dependencies;',
         becomes:
-          'const { buckets, hash64, placementFor, viewOf } = dependencies;\n  const first = new Map([...buckets.values()].map(({ replication }) => [replication, placementFor(stableOwnerClass(replication))]));',
+          'const { buckets, hash64, placementFor, viewOf } = dependencies;\n  const first = new Map([...buckets.values()].map((bucket) => [bucket.replication, placementFor(stableClassOf(bucket))]));',
       },
       {
         file: 'src/api/admin/topology-service.ts',
-        was: '        const placement = placementFor(stableOwnerClass(replication));\n        return {',
-        becomes: '        const placement = first.get(replication);\n        return {',
+        was: 'placementMessage(dependencies, placementFor(stableClassOf(bucket)), region)',
+        becomes: 'placementMessage(dependencies, first.get(bucket.replication), region)',
       },
     ],
   },
@@ -253,8 +253,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/api/watch/watch-service.ts',
-        was: 'isCurrentWanted: includeCurrent, resume }',
-        becomes: 'isCurrentWanted: includeCurrent, resume: resume && undefined }',
+        was: 'isCurrentWanted: includeCurrent, strength, resume }',
+        becomes: 'isCurrentWanted: includeCurrent, strength, resume: resume && undefined }',
       },
     ],
   },
