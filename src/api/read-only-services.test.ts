@@ -38,6 +38,8 @@ test('a bucket shows its effective settings', async () => {
   expect(bucket).toEqual({
     name: 'a',
     replication: 3,
+    copies: {},
+    leaderRegion: '',
     defaultRead: 5,
     defaultWrite: 5,
     defaultHandoff: 1,
