@@ -3,7 +3,7 @@ import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import { mapWithAccess } from './map-with-access.ts';
 
 test('a change that is based on an older map is rejected', () => {
-  const map = { number: 7 } as ClusterMap;
+  const map = { number: 7, present: { members: [] } } as unknown as ClusterMap;
   const changes = [{ kind: 'mode', mode: 'enforce' }] as const;
   expect(mapWithAccess(map, changes, () => true, 6)).toMatchObject({ kind: 'refused', cause: 'state' });
   expect(mapWithAccess(map, changes, () => true, 7)).toMatchObject({ kind: 'changed', map: { number: 8 } });

@@ -97,7 +97,7 @@ test('a future replica adopts the promises of its peer, and rejects one for an u
   const { made, learned } = transfer('copy', 50, []);
   const { promises } = made.historyFor(next, three, all);
   await made.take(three, { ...nothing, promises });
-  expect(learned).toEqual([[{ replication: 3, partition: one }, promise]]);
+  expect(learned).toEqual([[{ ownerClass: 3, partition: one }, promise]]);
   const unknown = promises.map((each) => ({ ...each, partition: 3 }));
   await expect(made.take(three, { ...nothing, promises: unknown })).rejects.toThrow(MalformedError);
 });
