@@ -117,7 +117,8 @@ test('offers a waiting node only as a replacement in its own region, and preview
   await preview.getByRole('heading', { name: 'If us is lost' }).waitFor();
   expect(await tab.violations()).toEqual([]);
   await button('Apply the plan').click();
-  await region('Membership')
+  await tab.page
+    .getByRole('region', { name: 'Table of members and waiting' })
     .getByRole('rowheader', { name: 'n2', exact: true })
     .waitFor({ state: 'detached' });
   await tab.page.getByText('The last change completed').waitFor();
