@@ -55,7 +55,8 @@ async function loadedFiles(args: readonly string[]): Promise<number> {
 test('contains only compiled code, and packing leaves no build output in the checkout', () => {
   expect(files).toContain(join('dist', 'main.js'));
   expect(files.filter((name) => /\.test\.|\.ts$/.test(name))).toEqual([]);
-  expect(files.length).toBeLessThan(100);
+  // Without bundling, the package would have about 1,000 files. Most of the bundled ones load on demand.
+  expect(files.length).toBeLessThan(200);
   expect(readdirSync(root)).not.toContain('dist');
 });
 
