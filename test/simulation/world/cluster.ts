@@ -276,7 +276,9 @@ export class Cluster {
     const assessments: Assessment[] = [];
     for (const { id, node } of this.#processes.values()) {
       for (const alarm of node?.snapshot.alarms ?? []) {
-        const [, accused, state, reason] = /^(n\d) is (suspect|failed): (.*)$/.exec(alarm.summary) ?? [];
+        // In earlier releases, an alarm is only its text.
+        const summary = typeof alarm === 'string' ? alarm : alarm.summary;
+        const [, accused, state, reason] = /^(n\d) is (suspect|failed): (.*)$/.exec(summary) ?? [];
         if (accused === undefined || reason === undefined) continue;
         assessments.push({ by: id, node: accused, state: state as Assessment['state'], reason });
       }
