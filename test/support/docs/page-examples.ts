@@ -115,9 +115,13 @@ export class PageExamples {
   }
 }
 
-/** Allows retries only for read-only commands and for those that are rejected until the nodes detect a failure. */
+/**
+ * Allows retries only for read-only commands and for those that are rejected until the nodes detect a failure. A listing over HTTP
+ * is retried because a busy node ends the page early.
+ */
 function mayBeRepeated({ command }: TranscriptStep): boolean {
-  return /^npx kindred (status|get|divergence|repair|region wait|cluster (status|plan|recover))/.test(
-    command,
+  return (
+    /^npx kindred (status|get|divergence|repair|region wait|cluster (status|plan|recover))/.test(command) ||
+    /^curl -s "\$KEYS\?[^"]*"$/.test(command)
   );
 }
