@@ -20,6 +20,7 @@ export interface OperationView {
   readonly finishedAtMicros: number | undefined;
   readonly counters: Readonly<Record<string, number>>;
   readonly error: string | undefined;
+  readonly unreachable?: UnreachableMembers | undefined;
   /** A human-readable description of the current step. */
   readonly detail: string;
   readonly scope: OperationScope;
@@ -42,9 +43,22 @@ export interface OperationRun {
   readonly report: (progress: number, detail: string, counters: Readonly<Record<string, number>>) => void;
 }
 
+/** The members that made an operation fail. */
+export interface UnreachableMembers {
+  readonly ids: readonly string[];
+  /** True if the operation would accept a request to skip them. */
+  readonly canSkip: boolean;
+}
+
 /** An expected failure of an operation. Its message is for the operator, and it isn't logged as a bug. */
 export class OperationFailedError extends Error {
   override readonly name = 'OperationFailedError';
+  readonly unreachable: UnreachableMembers | undefined;
+
+  constructor(message: string, unreachable?: UnreachableMembers) {
+    super(message);
+    this.unreachable = unreachable;
+  }
 }
 
 export type Started =
@@ -143,6 +157,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     const { signal } = operation.controller;
     let state: OperationState = 'done';
     let error: string | undefined;
+    let unreachable: UnreachableMembers | undefined;
     try {
       await work({
         signal,
@@ -154,12 +169,14 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     } catch (cause) {
       state = 'failed';
       error = cause instanceof Error ? cause.message : String(cause);
-      if (!(cause instanceof OperationFailedError)) this.#onError(cause);
+      if (cause instanceof OperationFailedError) unreachable = cause.unreachable;
+      else this.#onError(cause);
     }
     operation.view = {
       ...operation.view,
       state,
       error,
+      unreachable,
       progress: state === 'done' ? 1 : operation.view.progress,
       finishedAtMicros: this.#env.clock.wallMicros(),
     };

@@ -203,6 +203,7 @@ test('the barrier names an unreachable member, and can skip it', async () => {
   await cluster.stop(['eu2']);
   const { err } = await kindred('us1', 'region wait us --without eu3');
   expect(err).toMatch(/eu2 is unreachable from .*, and can't be skipped/);
+  expect(err).toContain('what to do: bring back eu2 and retry, or fail over');
   expect(err).not.toContain('--without');
   await cluster.start(['eu2', 'eu3']);
   await cluster.ready();
@@ -210,7 +211,7 @@ test('the barrier names an unreachable member, and can skip it', async () => {
 
 test.each([
   ['region wait mars', 'unknown region "mars"; the regions are ap, eu, us'],
-  ['region wait us --without e9', '"e9" is not a member'],
+  ['region wait us --without e9', '--without: "e9" is not a member'],
   [
     'region wait us --without eu1 --without eu2',
     "skipping eu1, eu2 would skip a majority of one region's replicas",

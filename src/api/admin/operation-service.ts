@@ -24,6 +24,7 @@ import type {
   Operations,
   OperationView,
   Started,
+  UnreachableMembers,
 } from '../../repair/operations.ts';
 import { type BarrierDependencies, barrierProblem, runBarrier } from '../../repair/regions/barrier.ts';
 import { type RepairDependencies, runRepair } from '../../repair/repair-operation.ts';
@@ -211,7 +212,7 @@ function operationMessage(view: OperationView, self: NodeId): LongRunning {
     startedAt: timestampOf(view.startedAtMicros),
     finishedAt: view.finishedAtMicros === undefined ? undefined : timestampOf(view.finishedAtMicros),
     counters: { ...view.counters },
-    error: view.error === undefined ? undefined : itemStatus(status.ABORTED, view.error),
+    error: view.error === undefined ? undefined : errorStatus(view.error, view.unreachable),
     nodeId: self,
     detail: view.detail,
     dryRun: view.scope.dryRun,
@@ -219,19 +220,22 @@ function operationMessage(view: OperationView, self: NodeId): LongRunning {
   };
 }
 
-function itemStatus(code: number, message: string): ItemStatus {
+function errorStatus(message: string, unreachable: UnreachableMembers | undefined): ItemStatus {
+  const failed = ErrorReason.ERROR_REASON_REPLICA_FAILURE;
+  const isBlocked = unreachable?.canSkip === false;
+  const reason = isBlocked ? ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS : failed;
   return {
-    code,
+    code: isBlocked ? status.UNAVAILABLE : status.ABORTED,
     message,
     detail: {
-      reason: ErrorReason.ERROR_REASON_UNSPECIFIED,
+      reason: unreachable === undefined ? ErrorReason.ERROR_REASON_UNSPECIFIED : reason,
       writeOutcome: WriteOutcome.WRITE_OUTCOME_UNSPECIFIED,
       safeToRetry: true,
       retryAfter: undefined,
       required: 0,
       alive: 0,
       answered: 0,
-      failures: [],
+      failures: unreachable?.ids.map((nodeId) => ({ nodeId, reason: failed })) ?? [],
       topologyEpoch: 0,
       context: new Uint8Array(0),
       field: '',

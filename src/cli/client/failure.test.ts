@@ -160,6 +160,13 @@ test.each<[string, Code, string, Partial<ErrorDetail>, RegExp | undefined]>([
     /^read the current value/,
   ],
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'accept a weaker level', { alive: 0 }, /and start them$/],
+  [
+    'NOT_ENOUGH_REPLICAS',
+    Code.UNAVAILABLE,
+    'use a weaker level',
+    { required: 4, alive: 3 },
+    /--level local-quorum if the bucket spans regions.*otherwise --level one/,
+  ],
   ['NOT_ENOUGH_REPLICAS', Code.UNAVAILABLE, 'needs a majority', { alive: 1 }, /and start them$/],
   ['CONTEXT_NOT_REACHED', Code.UNAVAILABLE, '', {}, /^check which nodes are down/],
   ['NOT_READY', Code.FAILED_PRECONDITION, '', {}, /up and upgraded/],

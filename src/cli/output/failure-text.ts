@@ -112,6 +112,7 @@ const FLAG_OF_FIELD: ReadonlyMap<string, string> = new Map([
   ['options.min_context', '--min-context'],
   ['options.fallback', '--fallback'],
   ['options.on_conflict', '--on-conflict'],
+  ['without_node_ids', '--without'],
 ]);
 
 /** Returns the message with API names replaced by their command-line equivalents. */
@@ -177,10 +178,10 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'NOT_ENOUGH_REPLICAS':
       if (failure.detail?.region !== undefined)
         return `${nodesDown}. To work without region ${failure.detail.region}, use a node in another region with ${key === undefined ? '--local or ' : ''}--level local-quorum`;
-      return (
-        nodesDown +
-        (mayUseWeakerLevel(failure) ? ', or use a weaker level (--level one)' : ', and start them')
-      );
+      // A level that counts all replicas together fails in the same way with and without regions, so the advice covers both.
+      return mayUseWeakerLevel(failure)
+        ? `${nodesDown}, or use a weaker level (--level local-quorum if the bucket spans regions and this node's region has a majority of its replicas up; otherwise --level one)`
+        : `${nodesDown}, and start them`;
     case 'REPLICA_FAILURE':
       return failure.outcome === 'unknown' ? undefined : `${nodesDown}, and try again`;
     case 'CONTEXT_NOT_REACHED':

@@ -7,6 +7,7 @@ import {
   OperationServiceDefinition,
   LongRunning_State as State,
 } from '../../gen/kindred/v1/operation.ts';
+import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
@@ -125,13 +126,16 @@ function report(run: CommandRun<WaitFlags>, region: string, barrier: LongRunning
   run.print(json, done ? `${detail}\n` : '');
   if (done) return CLIENT_EXIT.ok;
   run.note(`error: ${region} may lack acknowledged writes: ${problem}`);
-  const unreachable = /([^\s,]+(?:, [^\s,]+)*) (?:is|are) unreachable from/.exec(problem)?.[1];
-  if (unreachable !== undefined && problem.endsWith("can't be skipped")) {
+  const { failures = [], reason } = barrier.error?.detail ?? {};
+  if (failures.length === 0) return CLIENT_EXIT.failed;
+  const ids = failures.map((one) => one.nodeId);
+  const unreachable = ids.join(', ');
+  if (reason === ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS) {
     run.note(
       `  what to do: bring back ${unreachable} and retry, or fail over without the writes that only they have; "kindred status" shows the lag`,
     );
-  } else if (unreachable !== undefined) {
-    const without = [...json.without, ...unreachable.split(', ')].join();
+  } else {
+    const without = [...json.without, ...ids].join();
     const command = clusterCommand(run.flags, 'region', 'wait', region, '--without', without);
     run.note(
       `  what to do: bring back ${unreachable} and retry. You can skip a minority of a region's replicas: ${command}`,

@@ -139,7 +139,7 @@ class Barrier {
   /** For each member, the members that its last poll showed to be unreachable. */
   readonly #unreachableFrom = new Map<NodeId, readonly string[]>();
   #detail = '';
-  #failure: string | undefined;
+  #failure: OperationFailedError | undefined;
 
   constructor(deps: BarrierDependencies, barrier: BarrierRequest, run: OperationRun) {
     this.#deps = deps;
@@ -161,13 +161,14 @@ class Barrier {
         this.#counters.restarts++;
       }
     }
-    if (!this.#run.signal.aborted) throw new OperationFailedError(this.#failure);
+    if (!this.#run.signal.aborted) throw this.#failure;
   }
 
   async #attempt(): Promise<boolean> {
     const { layout } = this.#deps;
     const { region, without } = this.#request;
-    this.#failure = barrierProblem(layout, this.#request)?.problem;
+    const wrong = barrierProblem(layout, this.#request);
+    this.#failure = wrong && new OperationFailedError(wrong.problem);
     const members = layout.members.map(({ id }) => id).filter((id) => !without.includes(id));
     const nodes = members.filter((id) => layout.regionOf(id) === region);
     const totals = {
@@ -249,19 +250,23 @@ class Barrier {
     for (const node of all) if (!since.has(node)) since.set(node, nowMs);
     this.#reportWaiting();
     if ([...since.values()].some((sinceMs) => nowMs - sinceMs >= unreachableMsMax))
-      this.#failure ??= this.#unreachableText();
+      this.#failure ??= this.#unreachableError('');
   }
 
-  #unreachableText(): string | undefined {
+  #unreachableError(prefix: string): OperationFailedError | undefined {
     const nodes = [...this.#unreachableSinceMs.keys()].sort();
     if (nodes.length === 0) return undefined;
     const observers = [...this.#unreachableFrom].flatMap(([member, unreachable]) =>
       unreachable.map((node) => (node === member ? this.#deps.layout.self.id : member)),
     );
     const from = [...new Set(observers)].sort().join(', ');
-    const text = `${nodes.join(', ')} ${nodes.length === 1 ? 'is' : 'are'} unreachable from ${from}`;
+    const text = `${prefix}${nodes.join(', ')} ${nodes.length === 1 ? 'is' : 'are'} unreachable from ${from}`;
     const skipping = { ...this.#request, without: [...this.#request.without, ...nodes] };
-    return barrierProblem(this.#deps.layout, skipping) === undefined ? text : `${text}, and can't be skipped`;
+    const canSkip = barrierProblem(this.#deps.layout, skipping) === undefined;
+    return new OperationFailedError(canSkip ? text : `${text}, and can't be skipped`, {
+      ids: nodes,
+      canSkip,
+    });
   }
 
   #isCurrent({ mapVersion, hasRestarted }: Attempt): boolean {
@@ -270,7 +275,8 @@ class Barrier {
 
   #isOver(): boolean {
     if (this.#deps.env.clock.monotonicMs() >= this.#deadlineMs)
-      this.#failure ??= `timed out: ${this.#unreachableText() ?? this.#detail}`;
+      this.#failure ??=
+        this.#unreachableError('timed out: ') ?? new OperationFailedError(`timed out: ${this.#detail}`);
     return this.#failure !== undefined || this.#run.signal.aborted;
   }
 
