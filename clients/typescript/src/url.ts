@@ -15,14 +15,15 @@ const ADDRESS = /^(\[[0-9a-f.]*:[0-9a-f:.]*(?:%[\w.-]+)?\]|[\p{L}\p{N}_.-]+)(?::
 
 /**
  * Parses `kindred://host[:port],...`, `kindreds://host[:port],...` or `host:port,...`. In a URL, the port defaults to 7400, and the query
- * can set `region` and `failover`. Throws TypeError. The message never includes user information or a query, because either could contain a secret.
+ * can set `region` and `failover`. Throws TypeError. The message never includes user information or the value of a query parameter,
+ * because either could contain a secret.
  */
 export function parseUrl(url: string): ParsedUrl {
   const [, text = url, query] =
     /^(.*:\/\/.*)\?((?:region|failover)=[\w.,-]+(?:&(?:region|failover)=[\w.,-]+)?)\s*$/s.exec(url) ?? [];
   if (/[@?#]/.test(text)) {
     throw new TypeError(
-      'a Kindred URL cannot contain user information, a fragment, or a query other than ?region=eu&failover=us; to authenticate, use the token option or KINDRED_TOKEN',
+      `${queryProblem(url)}a Kindred URL cannot contain user information, a fragment, or a query other than ?region=eu&failover=us; to authenticate, use the token option or KINDRED_TOKEN`,
     );
   }
   const [, scheme, rest = ''] = /^(?:([a-z][a-z0-9+.-]*):\/\/)?(.*)$/is.exec(text.trim()) ?? [];
@@ -39,6 +40,23 @@ export function parseUrl(url: string): ParsedUrl {
     endpoints: hosts.split(',').map((address) => endpointOf(address.trim(), scheme !== undefined)),
     isTls: scheme?.toLowerCase() === 'kindreds',
   };
+}
+
+/** Returns a message prefix that names the first bad query parameter, or an empty string if no name is safe to print. */
+function queryProblem(url: string): string {
+  const query = /^[^@?#]*:\/\/[^@?#]*\?([^@#]*)$/.exec(url.trim())?.[1] ?? '';
+  const seen = new Set<string>();
+  for (const parameter of query.split('&')) {
+    const [name = '', ...values] = parameter.split('=');
+    if (name !== 'region' && name !== 'failover') {
+      // Text without a value may be a bare token, possibly with base64 padding.
+      return /^[\w.-]{1,32}=[^=]/.test(parameter) ? `unknown query parameter "${name}": ` : '';
+    }
+    if (!/^[\w.,-]+$/.test(values.join('='))) return `invalid query parameter "${name}": `;
+    if (seen.has(name)) return `repeated query parameter "${name}": `;
+    seen.add(name);
+  }
+  return '';
 }
 
 function endpointOf(address: string, isPortOptional: boolean): string {

@@ -25,6 +25,13 @@ test.each([
   ['kindred://ann:secret@a', 'KINDRED_TOKEN'],
   ['redis://ann:secret/@a', 'KINDRED_TOKEN'],
   ['kindred://a?token=secret', 'KINDRED_TOKEN'],
+  ['kindred://a?region=eu&failovr=secret', 'unknown query parameter "failovr"'],
+  ['kindred://a?region=', 'invalid query parameter "region"'],
+  ['kindred://a?region=eu&failover=us;secret', 'invalid query parameter "failover"'],
+  ['kindred://a?region=eu&failover=us&failover=ap', 'repeated query parameter "failover"'],
+  ['kindred://a?secret', 'KINDRED_TOKEN'],
+  ['kindred://a?secret==', 'KINDRED_TOKEN'],
+  ['kindred://ann:a?secret=b@a', 'KINDRED_TOKEN'],
 ])('rejects %j without revealing a secret', (text, message) => {
   expect(() => parseUrl(text)).toThrow(message);
   expect(() => parseUrl(text)).not.toThrow('secret');
