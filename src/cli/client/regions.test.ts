@@ -7,6 +7,8 @@ import { runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 const nodes = new Map<string, FakeNode>();
 let unready: string[];
 let updated: string[];
+/** Runs before a node responds to a probe. */
+let onProbe: (region: string) => unknown;
 const addresses = (...names: string[]): string => names.map((name) => nodes.get(name)?.address).join(',');
 const regionOf = (name: string): string => name.replace(/\d/, '');
 
@@ -14,11 +16,13 @@ beforeAll(async () => {
   for (const name of ['us1', 'eu1', 'eu2', '1', '2']) {
     const region = regionOf(name);
     const node = await FakeNode.start({
-      getTopology: async () =>
-        GetTopologyResponse.fromPartial({
+      getTopology: async () => {
+        await onProbe(region);
+        return GetTopologyResponse.fromPartial({
           regionStatus: region === '' ? undefined : { region, ready: !unready.includes(region) },
           topology: { nodes: [...nodes].map(([id, { address }]) => ({ address, datacenter: regionOf(id) })) },
-        }),
+        });
+      },
       get: () => found(region),
       update: () => {
         updated.push(name);
@@ -31,6 +35,7 @@ beforeAll(async () => {
 beforeEach(() => {
   unready = [];
   updated = [];
+  onProbe = () => {};
 });
 afterAll(async () => {
   for (const node of nodes.values()) await node[Symbol.asyncDispose]();
@@ -78,6 +83,35 @@ test.for([
     out,
     err: expect.stringContaining(notice),
   });
+});
+
+test('names an invalid query parameter', async () => {
+  expect(await runCommandLine(`kindred://${addresses('eu1')}?regoin=eu`, ['get', 'k'])).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('unknown query parameter "regoin"'),
+  });
+});
+
+test('a region that hangs does not delay the failover until a long timeout', {
+  timeout: 20_000,
+}, async () => {
+  const hang = Promise.withResolvers<void>();
+  onProbe = (region) => region === 'eu' && hang.promise;
+  const url = `kindred://${addresses('eu1', 'us1')}?region=eu&failover=us`;
+  expect((await runCommandLine(url, ['get', 'k', '--timeout', '10m']).finally(hang.resolve)).out).toBe('us');
+});
+
+test('reports a rejected token as such, not as an unreachable region', async () => {
+  onProbe = () => Promise.reject(new ServerError(Status.UNAUTHENTICATED, 'invalid token'));
+  const { out } = await runCommandLine(`kindred://${addresses('eu1')}?region=eu`, ['get', 'k', '--json']);
+  expect(JSON.parse(out).error).toMatchObject({ code: 'UNAUTHENTICATED', message: 'invalid token' });
+});
+
+test('suggests a failover only to a region that is ready', async () => {
+  const url = `kindred://${addresses('us1')}?region=eu`;
+  expect((await runCommandLine(url, ['get', 'k'])).err).toContain('add failover=us to the URL');
+  unready = ['us'];
+  expect((await runCommandLine(`${url}&failover=us`, ['get', 'k'])).err).not.toContain('add failover');
 });
 
 test.for([

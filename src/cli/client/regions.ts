@@ -11,27 +11,29 @@ interface Probe {
   readonly failure?: CallFailure;
 }
 
+/** How long to wait for a better endpoint if a usable one has responded. This equals the default `--timeout`. */
+const bestWaitMs = 5_000;
+
 /**
- * Returns the endpoints in `home`. If that region has no ready node, returns those of the first region in `failover` that has one.
+ * Returns the endpoints in `ownRegion`. If that region has no ready node, returns those of the first region in `failover` that has one.
  * Throws CallFailure or UsageError.
  */
 export async function endpointsInRegion(
   client: ClusterClient,
-  home: string,
+  ownRegion: string,
   failover: readonly string[],
   notify: (notice: string) => void,
 ): Promise<readonly string[]> {
   const isIn = (region: string, { response }: Probe): boolean => response?.regionStatus?.region === region;
   const isReady = ({ response }: Probe): boolean => response?.regionStatus?.ready === true;
-  const running = client.endpoints.map((endpoint) => probe(client, endpoint));
-  // Don't wait for the other endpoints, because those in an unreachable region take the whole timeout.
-  const probes = await new Promise<readonly Probe[]>((resolve, reject) => {
-    for (const one of running)
-      one.then((done) => isIn(home, done) && isReady(done) && resolve([done]), reject);
-    Promise.all(running).then(resolve, reject);
-  });
+  const probes = await probeAll(
+    client,
+    (one) => isIn(ownRegion, one) && isReady(one),
+    (one) => isIn(ownRegion, one) || (isReady(one) && failover.some((name) => isIn(name, one))),
+  );
   const region =
-    [home, ...failover].find((name) => probes.some((one) => isIn(name, one) && isReady(one))) ?? home;
+    [ownRegion, ...failover].find((name) => probes.some((one) => isIn(name, one) && isReady(one))) ??
+    ownRegion;
   const found = probes.filter((one) => isIn(region, one));
   const first = found.find(isReady) ?? found[0];
   // An unknown name may be a typo, but it may also be a region that has been removed, so the command continues if it can.
@@ -39,10 +41,11 @@ export async function endpointsInRegion(
     const problem = unknownRegion(name, probes);
     if (problem !== undefined) notify(`warning: can't fail over to ${name}: ${problem}`);
   }
-  const problem = unknownRegion(home, probes);
-  if (first === undefined) throw problem === undefined ? noEndpoint(home, probes) : new UsageError(problem);
-  if (region !== home)
-    notify(`${problem ?? `region ${home} has no ready node`}, so this command uses region ${region}`);
+  const problem = unknownRegion(ownRegion, probes);
+  if (first === undefined)
+    throw problem === undefined ? noEndpoint(ownRegion, probes) : new UsageError(problem);
+  if (region !== ownRegion)
+    notify(`${problem ?? `region ${ownRegion} has no ready node`}, so this command uses region ${region}`);
   const listed = client.endpoints.filter((endpoint) => listedRegion(first, endpoint) === region);
   return [...new Set([first.endpoint, ...found.map(({ endpoint }) => endpoint), ...listed])];
 }
@@ -69,6 +72,35 @@ function listedRegion({ response }: Probe, endpoint: string): string | undefined
   return response?.topology?.nodes.find(({ address }) => address === endpoint)?.datacenter;
 }
 
+/**
+ * Returns the probes that have finished, in the order of the endpoints. An unreachable region takes the whole timeout, which may be an
+ * hour, so this returns as soon as one probe `isBest`, or once one `isUsable` and `bestWaitMs` has passed.
+ */
+function probeAll(
+  client: ClusterClient,
+  isBest: (probe: Probe) => boolean,
+  isUsable: (probe: Probe) => boolean,
+): Promise<readonly Probe[]> {
+  const { promise, resolve, reject } = Promise.withResolvers<readonly Probe[]>();
+  const slots: (Probe | undefined)[] = [];
+  let isEnough = isBest;
+  const check = (): void => {
+    const done = slots.filter((one) => one !== undefined);
+    if (done.length === client.endpoints.length || done.some(isEnough)) resolve(done);
+  };
+  const timer = setTimeout(() => {
+    isEnough = isUsable;
+    check();
+  }, bestWaitMs);
+  for (const [at, endpoint] of client.endpoints.entries()) {
+    probe(client, endpoint).then((done) => {
+      slots[at] = done;
+      check();
+    }, reject);
+  }
+  return promise.finally(() => clearTimeout(timer));
+}
+
 async function probe(client: ClusterClient, endpoint: string): Promise<Probe> {
   // Loaded on demand, because most commands don't need it.
   const { TopologyServiceDefinition } = await import('../../gen/kindred/v1/topology.ts');
@@ -84,12 +116,20 @@ async function probe(client: ClusterClient, endpoint: string): Promise<Probe> {
 }
 
 function noEndpoint(region: string, probes: readonly Probe[]): CallFailure {
+  // A node that rejects the caller is reachable, and another region would reject the caller too.
+  const rejected = probes.find(({ failure }) =>
+    /^(UNAUTHENTICATED|PERMISSION_DENIED)$/.test(failure?.code ?? ''),
+  );
+  if (rejected?.failure !== undefined) return rejected.failure;
+  const ready = probes.map(({ response }) => response?.regionStatus).find((status) => status?.ready);
+  const advice =
+    ready === undefined ? '' : `; to use another region, add failover=${ready.region} to the URL`;
   const found = probes.map(
     ({ endpoint, response, failure }) =>
       `${endpoint}: ${failure?.message ?? response?.regionStatus?.region ?? 'no region'}`,
   );
   return new CallFailure({
-    message: `no endpoint in region "${region}" is reachable (${found.join('; ')}); to use another region, add failover=NAME to the URL`,
+    message: `no endpoint in region "${region}" is reachable (${found.join('; ')})${advice}`,
     code: 'UNAVAILABLE',
     reason: '',
     outcome: 'not-a-write',

@@ -246,10 +246,10 @@ export async function openClient(flags: ConnectionFlags, terminal: Terminal): Pr
     );
   }
   const client = new ClusterClient(endpoints, { timeoutMs, ...settings });
-  const [home, ...failover] = regions;
-  if (home === undefined) return client;
+  const [ownRegion, ...failover] = regions;
+  if (ownRegion === undefined) return client;
   const notify = (notice: string): void => terminal.err(`${notice}\n`);
-  const chosen = await endpointsInRegion(client, home, failover, notify).finally(() => client.close());
+  const chosen = await endpointsInRegion(client, ownRegion, failover, notify).finally(() => client.close());
   return new ClusterClient(chosen, { timeoutMs, ...settings });
 }
 
