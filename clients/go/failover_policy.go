@@ -21,7 +21,7 @@ type nodeHealth struct {
 // failoverPolicy decides which region a client uses. Every client library runs the cases in
 // clients/conformance/failover-policy.json.
 type failoverPolicy struct {
-	regions []string // The home region, followed by the failover regions.
+	regions []string // The client's own region, followed by the failover regions.
 	region  string
 	// switching is true if the current region has no ready node, and another region is about to take over.
 	switching               bool
@@ -30,12 +30,12 @@ type failoverPolicy struct {
 
 // observe takes the responses to one round of probes.
 func (p *failoverPolicy) observe(now time.Time, nodes []nodeHealth) {
-	home := p.regions[0]
+	own := p.regions[0]
 	usable := slices.DeleteFunc(slices.Clone(p.regions), func(region string) bool {
 		return !slices.ContainsFunc(nodes, func(n nodeHealth) bool { return n.ready && n.region == region })
 	})
-	lagging := slices.ContainsFunc(nodes, func(n nodeHealth) bool { return n.ready && n.region == home && n.lag >= lagMax })
-	if lagging || !slices.Contains(usable, home) {
+	lagging := slices.ContainsFunc(nodes, func(n nodeHealth) bool { return n.ready && n.region == own && n.lag >= lagMax })
+	if lagging || !slices.Contains(usable, own) {
 		p.healthySince = time.Time{}
 	} else if p.healthySince.IsZero() {
 		p.healthySince = now
@@ -44,7 +44,7 @@ func (p *failoverPolicy) observe(now time.Time, nodes []nodeHealth) {
 		p.downSince = now
 	}
 	if !p.healthySince.IsZero() && now.Sub(p.healthySince) >= returnAfter {
-		p.region = home
+		p.region = own
 	} else if len(usable) > 0 && !slices.Contains(usable, p.region) && now.Sub(p.downSince) >= switchAfter {
 		p.region = usable[0]
 	}

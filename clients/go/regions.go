@@ -93,18 +93,18 @@ type regions struct {
 
 func newRegions(c *Client) (*regions, error) {
 	r := &regions{client: c, regionOf: make(map[string]string), problems: make(map[string]string)}
-	home := c.options.region
-	if home == "" {
+	own := c.options.region
+	if own == "" {
 		return r, nil
 	}
-	r.policy = failoverPolicy{regions: append([]string{home}, c.options.failover...), region: home}
+	r.policy = failoverPolicy{regions: append([]string{own}, c.options.failover...), region: own}
 	o := c.options
 	o.dial = []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, r.problem() })}
 	var err error
-	if r.nowhere, err = newEndpoint("passthrough:///"+home, &o); err != nil {
+	if r.nowhere, err = newEndpoint("passthrough:///"+own, &o); err != nil {
 		return nil, err
 	}
-	r.nowhere.address = "region " + home
+	r.nowhere.address = "region " + own
 	context.AfterFunc(c.ctx, func() { r.nowhere.close() })
 	r.publish()
 	go r.monitor()

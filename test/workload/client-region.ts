@@ -13,7 +13,7 @@ export class ClientRegion {
   constructor(plan: ClientRegionPlan, random: SeededRandom) {
     this.#plan = plan;
     this.#random = random;
-    this.#current = plan.home;
+    this.#current = plan.initialRegion;
   }
 
   /** Returns the nodes for the next request. The client may move first, and it uses all nodes while its region has none. */

@@ -158,7 +158,7 @@ const plan = z.strictObject({
         writeTimeoutMs: count.optional(),
         region: z
           .strictObject({
-            home: name,
+            initialRegion: name,
             movePercent: percent,
             levels: z.enum(['local', 'each', 'global', 'mixed']),
           })

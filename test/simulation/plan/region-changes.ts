@@ -98,7 +98,13 @@ function removeRegion(random: SeededRandom): StoryPlan {
     { atMs: 0, kind: 'partition', from: ['n3'], to: us, direction: 'both', forMs: 10_000 },
     ...scene.resets(['n3'], us, 9_900),
   ];
-  const writer = { profile: 'blind', home: 'us', levels: 'local', movePercent: 0, spanMs: 3_000 } as const;
+  const writer = {
+    profile: 'blind',
+    initialRegion: 'us',
+    levels: 'local',
+    movePercent: 0,
+    spanMs: 3_000,
+  } as const;
   return {
     scene,
     faults: isStranded ? stranded : [...faultsOf(scene), scene.cut('us', 200, atMs - 200)],
@@ -168,8 +174,8 @@ function clientsOf(scene: Scene): readonly ClientPlan[] {
   const local = { levels: 'local', movePercent: 0, operations: 60 } as const;
   return [
     scene.register(),
-    scene.client({ ...local, home: 'eu', profile: 'merger' }),
-    scene.client({ ...local, home: 'us', profile: 'merger' }),
+    scene.client({ ...local, initialRegion: 'eu', profile: 'merger' }),
+    scene.client({ ...local, initialRegion: 'us', profile: 'merger' }),
     ...scene.clients(2),
   ];
 }

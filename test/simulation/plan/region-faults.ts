@@ -124,17 +124,17 @@ function longCut(random: SeededRandom): StoryPlan {
       ...scene.resets(scene.nodesIn('us'), scene.nodesIn('eu'), endMs - 50),
     ],
     clients: [
-      scene.client({ ...local, profile: 'blind', home: 'eu', spanMs: atMs }),
+      scene.client({ ...local, profile: 'blind', initialRegion: 'eu', spanMs: atMs }),
       // The region `us` has no copies of these keys, so it must not fall back to hints.
       scene.client({
         ...local,
         profile: 'blind',
-        home: 'us',
+        initialRegion: 'us',
         keys: keysOf('short-lived', 2),
         operations: 15,
       }),
-      ...scene.clients(2, { ...local, profile: 'deleter', home: 'eu', operations: 40 }),
-      scene.client({ ...local, profile: 'deleter', home: 'us', keys: keys.slice(0, 2) }),
+      ...scene.clients(2, { ...local, profile: 'deleter', initialRegion: 'eu', operations: 40 }),
+      scene.client({ ...local, profile: 'deleter', initialRegion: 'us', keys: keys.slice(0, 2) }),
       scene.client({ keys, profile: 'reader', levels: 'local', movePercent: 50, spanMs: endMs + 5_000 }),
     ],
     repair: { graceMs, comparisonMs: 2_000 },
@@ -148,7 +148,13 @@ function emptyRegion(random: SeededRandom): StoryPlan {
   const wipes = scene
     .nodesIn('us')
     .map((node): Timed => ({ atMs, kind: 'wipe', node, downMs: random.between(10, 500) }));
-  const reader = { profile: 'reader', home: 'us', levels: 'local', movePercent: 0, operations: 60 } as const;
+  const reader = {
+    profile: 'reader',
+    initialRegion: 'us',
+    levels: 'local',
+    movePercent: 0,
+    operations: 60,
+  } as const;
   return {
     scene,
     faults: [...wipes, scene.cut('us', atMs + random.pick([0, 600, 900]), random.between(500, 3_000))],
@@ -166,7 +172,12 @@ function rot(random: SeededRandom): StoryPlan {
   const [node, neighbor, ...others] = scene.nodes as [string, string, ...string[]];
   const atMs = random.between(2_500, 3_000);
   // Most keys are written once, so that the node's own hints can't spread what its neighbor coordinated.
-  const local = { home: 'eu', levels: 'local', movePercent: 0, keys: keysOf('default', 12) } as const;
+  const local = {
+    initialRegion: 'eu',
+    levels: 'local',
+    movePercent: 0,
+    keys: keysOf('default', 12),
+  } as const;
   const cut = { kind: 'partition', direction: 'both' } as const;
   return {
     scene,
@@ -203,12 +214,12 @@ function strandedHints(random: SeededRandom): StoryPlan {
     clients: [
       ...scene.clients(5, {
         profile: 'blind',
-        home: 'eu',
+        initialRegion: 'eu',
         movePercent: 0,
         levels: 'local',
         writeTimeoutMs: 150,
       }),
-      scene.client({ home: 'us' }),
+      scene.client({ initialRegion: 'us' }),
     ],
     regions: {
       barriers: scene.barriers('us', forMs),
@@ -241,7 +252,7 @@ function lateRelay(random: SeededRandom): StoryPlan {
   const link = { from: 'n1', to: relay };
   const client = {
     profile: 'deleter',
-    home: 'eu',
+    initialRegion: 'eu',
     levels: 'local',
     movePercent: 0,
     keys: keysOf('default', 20),

@@ -122,7 +122,7 @@ export class Scene {
       keys: wish.keys ?? this.keys,
       writeTimeoutMs: wish.writeTimeoutMs,
       region: {
-        home: wish.home ?? (regions[this.#clients % regions.length] as string),
+        initialRegion: wish.initialRegion ?? (regions[this.#clients % regions.length] as string),
         movePercent: wish.movePercent ?? random.pick([0, 0, 10, 50]),
         levels: wish.levels ?? random.pick(['local', 'local', 'mixed', 'mixed', 'each', 'global']),
       },

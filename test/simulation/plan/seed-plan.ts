@@ -69,7 +69,7 @@ export interface BarrierPlan {
 }
 
 export interface ClientRegionPlan {
-  readonly home: string;
+  readonly initialRegion: string;
   /** The percentage of requests before which the client moves to a random region. It keeps its contexts. */
   readonly movePercent: number;
   /** The kind of quorum that the client uses. `mixed` draws one for each request. */
