@@ -3,13 +3,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { programVariable } from '../support/clusters/program.ts';
 import { RealNode, until } from '../support/clusters/real-cluster.ts';
 import { workloadBuckets } from '../workload/workload-buckets.ts';
 import { type DiskKind, type LoopDisk, loopDisk, plainDisk, type SmallDisk, smallDisk } from './disks.ts';
 import type { ChaosNetwork } from './network.ts';
 import type { RunDirectory } from './run-directory.ts';
 
-const main = fileURLToPath(new URL('../../bin/kindred.js', import.meta.url));
+/** Under Vitest, the nodes run the bundle. Otherwise, they start through the launcher, which sets the V8 flags that users get. */
+const main = process.env[programVariable] ?? fileURLToPath(new URL('../../bin/kindred.js', import.meta.url));
 /** Every node has its own address, so they can all use the same ports. */
 export const CHAOS_PORTS = { client: 7400, peer: 7500, http: 7600 } as const;
 

@@ -10,6 +10,7 @@ import { vi } from 'vitest';
 import { request } from '../../deploy/helm/controller/request.ts';
 import { root } from '../../tools/command.ts';
 import { freePorts } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 
 /** Runs a Bash command in the root of the repository and returns its standard output. Rejects if the command fails. */
@@ -80,7 +81,7 @@ export class ControlPlane {
     const KUBECONFIG = this.#kubeconfig(namespace);
     const { PATH, NODE_COMPILE_CACHE } = process.env;
     const env = { PATH, NODE_COMPILE_CACHE, HOME: this.directory, KUBECONFIG, ...variables };
-    const prelude = `kindred() { '${process.execPath}' src/main.ts "$@" --timeout 1m; }`;
+    const prelude = `kindred() { '${process.execPath}' '${program}' "$@" --timeout 1m; }`;
     return async (command) => {
       const args = ['-ec', `${prelude}\n${command}`];
       return (await promisify(execFile)('bash', args, { cwd: root, env, timeout: 600_000 })).stdout;
@@ -122,9 +123,9 @@ export class ControlPlane {
     return file;
   }
 
-  #spawn(program: string, flags: Readonly<Record<string, string>>): Conversation {
+  #spawn(executable: string, flags: Readonly<Record<string, string>>): Conversation {
     const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-    const child = new Conversation(program, args, {});
+    const child = new Conversation(executable, args, {});
     this.#processes.push(child);
     return child;
   }

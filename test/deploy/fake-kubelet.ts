@@ -10,6 +10,7 @@ import { parse, stringify } from 'yaml';
 import type { Metadata, Pod } from '../../deploy/helm/controller/kubernetes.ts';
 import { request } from '../../deploy/helm/controller/request.ts';
 import { freePorts } from '../../tools/free-ports.ts';
+import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 import type { ControlPlane } from './control-plane.ts';
 import { imageSettings } from './tools.ts';
@@ -204,7 +205,7 @@ export class FakeKubelet {
     await this.#plane.call('PATCH', `${this.#api}/pods/${name}`, { metadata: { annotations } });
     return {
       spawn: () =>
-        new Conversation(process.execPath, ['src/main.ts', ...nodeArgs], {
+        new Conversation(process.execPath, [program, ...nodeArgs], {
           ...variables,
           KINDRED_LISTEN_HOST: '127.0.0.1',
         }),

@@ -4,16 +4,15 @@ import { execFile } from 'node:child_process';
 import { mkdtemp, rm, stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { fileLines } from '../../src/cli/export/line-reader.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
+import { program } from '../support/clusters/program.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
 const run = promisify(execFile);
-const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const valueBytes = 100;
 
 export const exportAndImport: Campaign = {
@@ -68,7 +67,7 @@ function* keysOf(count: number): Generator<Buffer, void, undefined> {
 async function kindred({ nodes }: SurvivalCluster, ...args: readonly string[]): Promise<number> {
   const endpoints = nodes.map(({ host, ports }) => `${host}:${ports.client}`).join(',');
   const startedMs = performance.now();
-  await run(process.execPath, [main, ...args, '--endpoint', endpoints]);
+  await run(process.execPath, [program, ...args, '--endpoint', endpoints]);
   return (performance.now() - startedMs) / 1000;
 }
 

@@ -1,7 +1,6 @@
 /** Changes membership with `kindred server --join` and `kindred cluster`, and records the progress of each change. */
 
 import { rmSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { createClient } from 'nice-grpc';
 import { epochMs } from '../../bench/measurement.ts';
 import {
@@ -13,10 +12,10 @@ import {
 } from '../../src/gen/kindred/v1/cluster.ts';
 import { runCommand } from '../../tools/command.ts';
 import { pause } from '../chaos/program.ts';
+import { program } from '../support/clusters/program.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { type SurvivalCluster, waitFor } from './survival-cluster.ts';
 
-const main = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 const pollMs = 200;
 const askMs = 5_000;
 const changeMsMax = 1_800_000;
@@ -153,7 +152,7 @@ export class GrowingCluster {
 
   async #command(...args: readonly string[]): Promise<unknown> {
     const endpoints = this.members.flatMap(({ host, ports }) => ['--endpoint', `${host}:${ports.client}`]);
-    const all = [main, 'cluster', ...args, '--json', '--timeout', '30s', ...endpoints];
+    const all = [program, 'cluster', ...args, '--json', '--timeout', '30s', ...endpoints];
     const { exitCode, output } = await runCommand(process.execPath, all);
     if (exitCode !== 0)
       throw new Error(`kindred cluster ${args.join(' ')} exited with ${exitCode}: ${output}`);

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'vitest';
 import { freePortBase } from '../../../tools/free-ports.ts';
+import { program } from '../clusters/program.ts';
 import { Conversation } from './conversation.ts';
 import { Shell } from './shell.ts';
 import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
@@ -40,7 +41,7 @@ export class PageExamples {
     this.#data = mkdtempSync(join(tmpdir(), 'kindred-page-'));
     const nodes = ['--nodes', String(page.nodes), '--data', this.#data, '--port-base', String(portBase)];
     if (page.regions !== undefined) nodes.push('--regions', page.regions);
-    this.#cluster = new Conversation(process.execPath, ['src/main.ts', 'dev', '--commands', ...nodes], {
+    this.#cluster = new Conversation(process.execPath, [program, 'dev', '--commands', ...nodes], {
       NO_COLOR: '1',
     });
     this.#shell = new Shell({
@@ -102,8 +103,10 @@ export class PageExamples {
           return `:${this.#portBase + 100 * (Number(kind) - 74) + Number(index)}`;
         })
         .replaceAll(this.#page.data, this.#data)
-        // npx doesn't forward signals.
-        .replaceAll('npx kindred server', `exec ${process.execPath} src/main.ts server`)
+        // A background job must be the node itself, so that it receives the shell's signals.
+        .replaceAll('npx kindred server', 'exec npx kindred server')
+        // The bundle starts several times faster. tour.test.ts runs the real npx.
+        .replaceAll('npx kindred', `${process.execPath} ${program}`)
     );
   }
 
