@@ -16,6 +16,7 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { TokenBucket } from '../../core/rate-limit/token-bucket.ts';
 import { hintReceivers, isRemoteTarget, lostTargets } from '../../core/repair/hint.ts';
+import { ReplayWindow } from '../../core/repair/replay-window.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import { crc32 } from '../../env/crc32.ts';
@@ -87,8 +88,6 @@ export interface HintReplayOptions {
 
 /** The timeout for sending one hint, long enough for a slow disk. A hint that times out is resent in the next run. */
 const timeoutMs = 5_000;
-/** A hint that takes longer than this has waited in a queue, where it delays the relays and repairs that share its link. */
-const promptMs = 1_000;
 /** The number of entries read from the age index at once. */
 const pageSize = 128;
 /** The number of sweeps for expired hints in each period of `ageMsMax`. */
@@ -100,7 +99,7 @@ const reportMs = 60_000;
 
 /** The state of one replay to one target. */
 interface Run {
-  inFlightMax: number;
+  readonly window: ReplayWindow;
   inFlight: number;
   bytesInFlight: number;
   count: number;
@@ -172,8 +171,9 @@ export class HintReplay implements BackgroundService {
 
   /** Replays the target's hints. If the target is down, replays only the hints whose keys have moved to other nodes. */
   async #replay(target: NodeId, isUp: boolean): Promise<void> {
+    const { inFlightMax, remoteInFlightMax = inFlightMax } = this.#options;
     const run: Run = {
-      inFlightMax: this.#options.inFlightMax,
+      window: new ReplayWindow({ initial: inFlightMax, max: remoteInFlightMax }),
       inFlight: 0,
       bytesInFlight: 0,
       count: 0,
@@ -242,7 +242,7 @@ export class HintReplay implements BackgroundService {
       run,
       () =>
         run.inFlight === 0 ||
-        (run.inFlight < run.inFlightMax && run.bytesInFlight + bytes <= bytesInFlightMax),
+        (run.inFlight < run.window.size && run.bytesInFlight + bytes <= bytesInFlightMax),
     );
     const nowMs = env.clock.monotonicMs();
     const rate = this.#rates.get(target) ?? new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
@@ -267,7 +267,8 @@ export class HintReplay implements BackgroundService {
   /** `replicas` receive the hint instead of the target if the target is no longer a replica of the key. */
   #send(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined, run: Run): void {
     const bytes = bytesOf(hint);
-    const startedMs = this.#deps.env.clock.monotonicMs();
+    const { clock } = this.#deps.env;
+    const startedMs = clock.monotonicMs();
     run.inFlight++;
     run.bytesInFlight += bytes;
     this.#deliver(target, hint, replicas)
@@ -277,18 +278,11 @@ export class HintReplay implements BackgroundService {
         logFailure(this.#deps.log, 'hint replay')(error);
       })
       .finally(() => {
-        if (isRemoteTarget(this.#deps.layout, target)) this.#adapt(run, startedMs);
+        if (isRemoteTarget(this.#deps.layout, target)) run.window.completed(clock.monotonicMs() - startedMs);
         run.inFlight--;
         run.bytesInFlight -= bytes;
         run.onHintCompleted();
       });
-  }
-
-  /** Doubles the number of hints in flight with each round trip, as in TCP's slow start, and reduces it if the link is full. */
-  #adapt(run: Run, startedMs: number): void {
-    const { inFlightMax, remoteInFlightMax = inFlightMax } = this.#options;
-    const change = this.#deps.env.clock.monotonicMs() - startedMs < promptMs ? 1 : -1;
-    run.inFlightMax = Math.max(1, Math.min(remoteInFlightMax, run.inFlightMax + change));
   }
 
   async #deliver(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined): Promise<HintDelivery> {

@@ -4,10 +4,11 @@ import { startReplay, Target } from '../../../test/support/services/hint-replayi
 import { a, openStore } from '../../../test/support/services/hinting-node.ts';
 
 test.each([
-  { remote: [], roundTripMs: 80, flights: [2, 2, 2, 2, 2] },
-  { remote: [a], roundTripMs: 80, flights: [2, 4, 8, 10, 10] },
-  { remote: [a], roundTripMs: 2_000, flights: [2, 1, 1, 1, 1] },
-])('replays $flights hints per round trip of $roundTripMs ms (remote: $remote)', async (row) => {
+  { remote: [], roundTripsMs: [80], flights: [2, 2, 2, 2, 2] },
+  { remote: [a], roundTripsMs: [80], flights: [2, 4, 8, 10, 10] },
+  { remote: [a], roundTripsMs: [80, 80, 200], flights: [2, 4, 8, 2, 2] },
+  { remote: [a], roundTripsMs: [2_000], flights: [2, 1, 1, 1, 1] },
+])('replays $flights hints in round trips of $roundTripsMs ms (remote: $remote)', async (row) => {
   const store = await openStore();
   for (let at = 0; at < 40; at++) await store.write(`k${at}`, 'v');
   const targets = { a: new Target(), b: new Target() };
@@ -21,7 +22,7 @@ test.each([
   while (flights.length < row.flights.length) {
     for (let turn = 0; turn < 50; turn++) await new Promise((resolve) => setImmediate(resolve));
     flights.push(waiting.length);
-    env.advance(row.roundTripMs);
+    env.advance(row.roundTripsMs[flights.length - 1] ?? row.roundTripsMs.at(-1) ?? 0);
     for (const resolve of waiting.splice(0)) resolve();
   }
   expect(flights).toEqual(row.flights);
