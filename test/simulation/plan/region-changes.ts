@@ -70,6 +70,8 @@ function changeCopies(random: SeededRandom): StoryPlan {
   if (hasLinearizable)
     acts.push({ atMs, kind: 'region-copies', bucket: linearizableBucket.name, copies: { eu: 1, us: 2 } });
   const aborts = !hasLinearizable && random.percent(20);
+  // A barrier is rejected for a region without copies, which an abort may leave behind.
+  const withCopies = aborts ? Object.keys(before) : scene.regions;
   return {
     scene,
     faults: faultsOf(scene),
@@ -82,7 +84,7 @@ function changeCopies(random: SeededRandom): StoryPlan {
           ]
         : acts,
     ),
-    regions: { barriers: [{ atMs: atMs + random.between(0, 1_000), region: random.pick(scene.regions) }] },
+    regions: { barriers: [{ atMs: atMs + random.between(0, 1_000), region: random.pick(withCopies) }] },
   };
 }
 
