@@ -97,9 +97,9 @@ export class Operator {
       case 'create-bucket': {
         const settings = {};
         const response = await connection.createBucket({ name: act.name, settings }, { timeoutMs });
-        return (
-          !this.#hasFailed(name, response) || (response.kind === 'failed' && response.code === alreadyExists)
-        );
+        // An earlier attempt may have succeeded although its response was lost.
+        const exists = response.kind === 'failed' && response.message.endsWith('already exists');
+        return !this.#hasFailed(name, response) || exists;
       }
       case 'copies':
       case 'region-copies': {
@@ -159,7 +159,6 @@ export class Operator {
   }
 }
 
-const alreadyExists = 6;
 const failedPrecondition = 9;
 
 function joiningOf(act: OperatorAct): readonly string[] {
