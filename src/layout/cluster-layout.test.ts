@@ -123,3 +123,12 @@ test('the default replication factor may exceed the number of members before a c
   layout.adopt({ ...joined, replication: 4 });
   expect(layout.placementFor(stableOwnerClass(layout.replication)).ownedFraction(n4)).toBe(1);
 });
+
+test('a removed node keeps its region, so that its last requests still use the regional levels', () => {
+  const layout = new ClusterLayout(config, hash64);
+  const { present } = layout.map;
+  const members = present.members.map((one) => ({ ...one, region: 'eu' }));
+  layout.adopt({ ...layout.map, number: 2, present: { ...present, members } });
+  layout.adopt({ ...layout.map, number: 3, present: { ...present, members: members.slice(1) } });
+  expect([layout.isMember('n1'), layout.region]).toEqual([false, 'eu']);
+});

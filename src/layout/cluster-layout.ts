@@ -69,6 +69,7 @@ export class ClusterLayout implements Layout {
   readonly #relocationListeners: (() => void)[] = [];
   readonly #relocated = new Map<string, MemberAddress>();
   #map: ClusterMap;
+  #region: string | undefined;
   #byId: ReadonlyMap<string, MemberConfig> = new Map();
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
@@ -146,9 +147,9 @@ export class ClusterLayout implements Layout {
     return defaultClassOf(this.replication, this.#buckets);
   }
 
-  /** This node's region, or `undefined` if the cluster has no regions. */
+  /** This node's region, or `undefined` if the cluster has no regions. A removed node keeps it for the requests that it still serves. */
   get region(): string | undefined {
-    return this.regionOf(this.self.id);
+    return this.#region;
   }
 
   /** Returns `undefined` if the cluster has no regions or the node is not a member. */
@@ -375,6 +376,7 @@ export class ClusterLayout implements Layout {
     for (const ownerClass of kept) this.#retired.delete(ownerClass as OwnerClass);
     this.#map = map;
     this.#locateMembers();
+    if (this.isMember(this.self.id)) this.#region = this.regionOf(this.self.id);
     this.#buckets.clear();
     for (const bucket of map.present.buckets) this.#buckets.set(bucket.name, bucket);
     this.#classes.clear();

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { fileLines } from '../../src/cli/export/line-reader.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import { program } from '../support/clusters/program.ts';
 import { bulkWrite } from './bulk-writer.ts';
 import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
-import { program } from '../support/clusters/program.ts';
 import { SurvivalCluster } from './survival-cluster.ts';
 
 const run = promisify(execFile);
