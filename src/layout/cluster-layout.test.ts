@@ -130,5 +130,5 @@ test('a removed node keeps its region, so that its last requests still use the r
   const members = present.members.map((one) => ({ ...one, region: 'eu' }));
   layout.adopt({ ...layout.map, number: 2, present: { ...present, members } });
   layout.adopt({ ...layout.map, number: 3, present: { ...present, members: members.slice(1) } });
-  expect([layout.isMember('n1'), layout.region]).toEqual([false, 'eu']);
+  expect([layout.isMember('n1'), layout.region, layout.regionOf('n1')]).toEqual([false, 'eu', 'eu']);
 });

@@ -147,13 +147,14 @@ export class ClusterLayout implements Layout {
     return defaultClassOf(this.replication, this.#buckets);
   }
 
-  /** This node's region, or `undefined` if the cluster has no regions. A removed node keeps it for the requests that it still serves. */
+  /** This node's region, or `undefined` if the cluster has no regions. */
   get region(): string | undefined {
     return this.#region;
   }
 
-  /** Returns `undefined` if the cluster has no regions or the node is not a member. */
-  readonly regionOf = (node: string): string | undefined => this.#byId.get(node)?.region;
+  /** Returns `undefined` without regions and for non-members. If this node is removed, it keeps its region for its last requests. */
+  readonly regionOf = (node: string): string | undefined =>
+    node === this.self.id ? this.#region : this.#byId.get(node)?.region;
 
   /** The phase of the membership change in progress. */
   get step(): ChangeStep | undefined {
@@ -376,7 +377,7 @@ export class ClusterLayout implements Layout {
     for (const ownerClass of kept) this.#retired.delete(ownerClass as OwnerClass);
     this.#map = map;
     this.#locateMembers();
-    if (this.isMember(this.self.id)) this.#region = this.regionOf(this.self.id);
+    if (this.isMember(this.self.id)) this.#region = this.member(this.self.id).region;
     this.#buckets.clear();
     for (const bucket of map.present.buckets) this.#buckets.set(bucket.name, bucket);
     this.#classes.clear();

@@ -52,6 +52,8 @@ export interface FormatAgreementOptions {
   readonly generation: number;
   /** Makes the node switch to this format even if no feature needs it. Tests use this option to simulate another release. */
   readonly forcedFormat?: number | undefined;
+  /** The format that a release must read to start with this node's initial cluster map. */
+  readonly foundingFormat?: number | undefined;
 }
 
 export class FormatAgreement {
@@ -103,6 +105,10 @@ export class FormatAgreement {
   checkHandshake(peer: Hello): void {
     const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
+    // A peer that has the founding format confirms this node's configuration, so no member can run an older release. Skipping the
+    // negotiation keeps the first local CRDT update of a new cluster from waiting for the other regions.
+    const { foundingFormat = firstFormat } = this.#options;
+    if (format >= foundingFormat && foundingFormat > this.writable) this.#noteWritten(foundingFormat);
   }
 
   /** Upgrades the storage format if the other members are ready for it. */

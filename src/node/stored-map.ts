@@ -46,12 +46,8 @@ export async function adoptStoredMap(
   if (map === undefined || map.number === 1) {
     // Map 1 is never stored, so raise the format here. An empty node that still waits for its peers to accept a new layout
     // may have been given regions by mistake, so it keeps its format until the next start.
-    if (hasRegions(layout.map) && identity.format < regionsFormat && identity.layoutWitnesses.length === 0) {
+    if (hasRegions(layout.map) && identity.format < regionsFormat && identity.layoutWitnesses.length === 0)
       await identity.raiseFormat(regionsFormat);
-      // An older release can't be a member of a cluster that was founded with regions, and each peer adopts the format in its first
-      // handshake. Skipping the negotiation keeps the first local CRDT update from waiting for the other regions.
-      await identity.noteWrittenFormat(regionsFormat);
-    }
     return;
   }
   requireMember(map, layout.self.id, config.storage.path);

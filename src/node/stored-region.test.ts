@@ -16,7 +16,7 @@ const hash = await loadHash64();
 async function start(
   member: string,
   stored?: ClusterMap,
-): Promise<{ readonly map: ClusterMap; readonly format: number; readonly writtenFormat: number }> {
+): Promise<{ readonly map: ClusterMap; readonly format: number }> {
   const { config } = parseConfig({
     flags: [{ path: 'members', value: [parseMemberFlag(member)], name: '--member' }],
   });
@@ -35,13 +35,8 @@ async function start(
   );
   if (stored !== undefined) await identity.saveClusterMap(encodeMap(stored), 10);
   await adoptStoredMap({ layout, log: silentLogger() } as Foundation, identity, config, undefined);
-  return { map: layout.map, format: identity.format, writtenFormat: identity.writtenFormat };
+  return { map: layout.map, format: identity.format };
 }
-
-test('a founding member with a region can write data types before it has heard from other regions', async () => {
-  expect((await start('eu/e1@host')).writtenFormat).toBe(10);
-  expect((await start('e1@host')).writtenFormat).toBe(0);
-});
 
 test('a founding member adopts format 10 only if it has a region', async () => {
   expect([(await start('eu/e1@host')).format, (await start('e1@host')).format]).toEqual([10, 1]);

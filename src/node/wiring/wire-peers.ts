@@ -1,6 +1,8 @@
 /** Sets up this node's peer connections and storage format negotiation. */
 
 import type { Config } from '../../config/config.ts';
+import { hasRegions } from '../../core/cluster-map/cluster-map.ts';
+import { regionsFormat } from '../../core/cluster-map/map-format.ts';
 import { nodeId } from '../../core/identity.ts';
 import { approversOf } from '../../core/membership/store-validity.ts';
 import type { FrameStream } from '../../env/network.ts';
@@ -73,9 +75,10 @@ export function wirePeers(
     },
     config,
   );
+  const foundingFormat = layout.version === 1 && hasRegions(layout.map) ? regionsFormat : undefined;
   const formats = new FormatAgreement(
     { log, layout, identity, peers, gossip: peers.gossip, closing, onDemand: [dataTypes, groups] },
-    { generation, forcedFormat: options.newestFormat },
+    { generation, forcedFormat: options.newestFormat, foundingFormat },
   );
   formats.start();
   return peers;

@@ -278,7 +278,9 @@ export class HintReplay implements BackgroundService {
         logFailure(this.#deps.log, 'hint replay')(error);
       })
       .finally(() => {
-        if (isRemoteTarget(this.#deps.layout, target)) run.window.completed(clock.monotonicMs() - startedMs);
+        // A misplaced hint doesn't go to the target, so its round trip says nothing about the link.
+        if (replicas === undefined && isRemoteTarget(this.#deps.layout, target))
+          run.window.completed(clock.monotonicMs() - startedMs);
         run.inFlight--;
         run.bytesInFlight -= bytes;
         run.onHintCompleted();
