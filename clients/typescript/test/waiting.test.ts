@@ -14,8 +14,10 @@ test('a pause longer than the timer limit does not end immediately', async () =>
 
 test('a negative pause is clamped, so that Node prints no warning', async () => {
   const timers = vi.spyOn(globalThis, 'setTimeout');
-  await pause(-612, new AbortController().signal);
+  // Read the calls before yielding, because the clients of other tests in this process set timers too.
+  const paused = pause(-612, new AbortController().signal);
   const delays = timers.mock.calls.map(([, milliseconds]) => milliseconds);
   timers.mockRestore();
   expect(delays).toEqual([0]);
+  await paused;
 });
