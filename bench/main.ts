@@ -281,7 +281,7 @@ measuring('earlier', 'compare gets and puts with each earlier release, in ten ro
 
 measuring(
   'regions',
-  'check the latency, traffic, lag and memory targets of multi-region clusters (35 minutes)',
+  'check the latency, traffic, lag and memory targets of multi-region clusters (45 minutes)',
 )
   .option('--rows <list>', 'the measurements to run', namesOf(regionRowNames), [...regionRowNames])
   .option('--keys <count>', 'number of keys (default: 100000, or 5000 with --quick)', count(50_000_000))

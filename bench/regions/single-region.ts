@@ -50,9 +50,10 @@ export async function singleRegion(setup: Setup): Promise<Result[]> {
   const { session, options } = setup;
   const commit = await hashOf(options.commit);
   const compatibility = await rollBack(setup, await checkoutOfRelease(commit));
+  // With ten pairs of one second, two runs of the same commit differed by up to 6%, which is more than the target allows.
   const times = options.quick
     ? { rounds: 1, warmUpMs: 150, windowMs: 500 }
-    : { rounds: 10, warmUpMs: 300, windowMs: 1_000 };
+    : { rounds: 30, warmUpMs: 300, windowMs: 2_000 };
   const { rows, failures } = await compareWithEarlier(session, { ...times, commits: [commit] });
   await session.stopAll();
   return [
