@@ -152,7 +152,7 @@ export class ClusterLayout implements Layout {
     return this.#region;
   }
 
-  /** Returns `undefined` without regions and for non-members. If this node is removed, it keeps its region for its last requests. */
+  /** Returns `undefined` if there are no regions or another node isn't a member. This node keeps its region after it is removed. */
   readonly regionOf = (node: string): string | undefined =>
     node === this.self.id ? this.#region : this.#byId.get(node)?.region;
 

@@ -59,8 +59,9 @@ beforeEach(() => {
       },
       closing: { isFormatWanted: false, wantFormat: () => {}, onFormatWanted: () => {} },
       onDemand: [],
+      foundingFormat: () => 1,
     },
-    { generation: 10, forcedFormat: 3, foundingFormat: 10 },
+    { generation: 10, forcedFormat: 3 },
   );
   agreement.start();
 });
@@ -77,14 +78,6 @@ test('announces a format only after it is on disk', async () => {
   await expect.poll(() => news.get('n1')).toBe('2 10');
   storing.get(3)?.();
   await expect.poll(() => news.get('n1')).toBe('3 10');
-});
-
-test('writes the founding format once one peer has it, without waiting for the other members', () => {
-  others = ['n2', 'n3'];
-  agreement.checkHandshake(handshakeOf({ storageFormat: 9 }));
-  expect(agreement.writable).toBe(1);
-  agreement.checkHandshake(handshakeOf({ storageFormat: 10 }));
-  expect([identity.format, agreement.writable]).toEqual([10, 10]);
 });
 
 test('writes a format once the current process of every member has announced it', () => {

@@ -24,6 +24,8 @@ const formatEntry = 'storage-format';
 export interface FormatAgreementDependencies {
   readonly log: Logger;
   readonly layout: { readonly others: readonly { readonly id: string }[] };
+  /** Returns the format that the configuration requires while the node uses map 1, and `firstFormat` afterward. */
+  readonly foundingFormat: () => number;
   readonly identity: Pick<
     IdentityStore,
     'format' | 'writtenFormat' | 'raiseFormat' | 'noteWrittenFormat' | 'onFormatStored'
@@ -52,8 +54,6 @@ export interface FormatAgreementOptions {
   readonly generation: number;
   /** Makes the node switch to this format even if no feature needs it. Tests use this option to simulate another release. */
   readonly forcedFormat?: number | undefined;
-  /** The format that a release must read to start with this node's initial cluster map. */
-  readonly foundingFormat?: number | undefined;
 }
 
 export class FormatAgreement {
@@ -101,14 +101,17 @@ export class FormatAgreement {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
   }
 
-  /** Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format. */
+  /**
+   * Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format.
+   *
+   * An accepted peer also has this node's configuration, which an older release couldn't start with if it requires a newer format.
+   * That format therefore needs no negotiation, so the first local CRDT update of a new cluster doesn't wait for other regions.
+   */
   checkHandshake(peer: Hello): void {
-    const format = formatOf(peer);
+    const foundingFormat = this.#deps.foundingFormat();
+    const format = Math.max(formatOf(peer), foundingFormat);
     if (format > this.#deps.identity.format) this.#raise(format);
-    // A peer that has the founding format confirms this node's configuration, so no member can run an older release. Skipping the
-    // negotiation keeps the first local CRDT update of a new cluster from waiting for the other regions.
-    const { foundingFormat = firstFormat } = this.#options;
-    if (format >= foundingFormat && foundingFormat > this.writable) this.#noteWritten(foundingFormat);
+    if (foundingFormat > this.writable) this.#noteWritten(foundingFormat);
   }
 
   /** Upgrades the storage format if the other members are ready for it. */

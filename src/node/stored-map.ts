@@ -44,10 +44,10 @@ export async function adoptStoredMap(
     map = joined;
   }
   if (map === undefined || map.number === 1) {
-    // Map 1 is never stored, so raise the format here. An empty node that still waits for its peers to accept a new layout
-    // may have been given regions by mistake, so it keeps its format until the next start.
-    if (hasRegions(layout.map) && identity.format < regionsFormat && identity.layoutWitnesses.length === 0)
-      await identity.raiseFormat(regionsFormat);
+    // Map 1 is never stored, so lock out earlier releases here. The configuration may have regions by mistake, so the node doesn't
+    // report this format to peers until one of them accepts the configuration. A node that waits for witnesses stores no data yet.
+    if (hasRegions(layout.map) && identity.layoutWitnesses.length === 0)
+      identity.adoptLocalFormat(regionsFormat);
     return;
   }
   requireMember(map, layout.self.id, config.storage.path);

@@ -9,7 +9,7 @@ import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
 import { hintPrefix, recordKeyOfHint } from './stores/hint-format.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
-import { IdentityError, type IdentityOptions } from './stores/identity-format.ts';
+import { IdentityError, type IdentityOptions, valueFilesFormat } from './stores/identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './stores/promise-store.ts';
 import { RecordStore } from './stores/record-store.ts';
@@ -116,7 +116,8 @@ async function openStores(
   const hasForgotten = (): Promise<boolean> => hasForgottenPromises(engine, crc32);
   const identity = await openIdentityStore(shared, { ...options, hasForgotten });
   const largeBytes = engine.enableValueFiles?.();
-  if (largeBytes !== undefined) commit.beforeValueOf(largeBytes, () => identity.adoptValueFiles());
+  if (largeBytes !== undefined)
+    commit.beforeValueOf(largeBytes, () => identity.adoptLocalFormat(valueFilesFormat));
   const promises = await openPromiseStore(shared, identity.format);
   const records = new RecordStore(shared);
   const hints = await openHintStore(shared, { bytesMax: options.hintBytesMax });

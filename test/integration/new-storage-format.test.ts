@@ -32,11 +32,13 @@ async function start(
   count: number,
   reads: number | undefined,
   holds = 1,
+  { region, engine = openMemoryEngine() }: { region?: string; engine?: StorageEngine } = {},
 ): Promise<NodeParts> {
   const members = Array.from({ length: count }, (_, index) => ({
     id: `n${index + 1}`,
     host: `127.0.0.${index + 1}`,
     peer_port: 7501 + index,
+    region,
   }));
   const file = {
     node: `n${number}`,
@@ -46,7 +48,7 @@ async function start(
     storage: { engine: 'memory' },
   };
   const { config } = parseConfig({ file: { name: 'test.yaml', text: JSON.stringify(file) } });
-  const openEngine = async (): Promise<StorageEngine> => openMemoryEngine();
+  const openEngine = async (): Promise<StorageEngine> => engine;
   const release = reads === undefined ? {} : { newestFormat: reads };
   const parts = await wireNode(config, { network, openEngine, ...release });
   nodes.push(parts);
@@ -111,4 +113,23 @@ test('grouped keys are rejected until the last member limited to format 7 is upg
     )
     .toBe('open');
   await expect.poll(() => nodes.map(({ store }) => store.identity.format)).toEqual([8, 8, 8]);
+});
+
+test('two founders of a cluster with regions write format 10 without waiting for the third', async () => {
+  for (const number of [1, 2]) await start(number, 3, undefined, 1, { region: 'eu' });
+  await expect.poll(() => nodes.map(({ store }) => store.identity.writtenFormat)).toEqual([10, 10]);
+});
+
+test('an empty node that was once started with regions by mistake does not upgrade the cluster', async () => {
+  await start(1, 3, undefined);
+  await start(2, 3, 8);
+  const engine = openMemoryEngine();
+  const mistaken = await start(3, 3, undefined, 1, { region: 'eu', engine });
+  await mistaken.peers.joined;
+  nodes.pop();
+  await mistaken.peers.stop();
+  await mistaken.store.identity.endCleanly();
+  const { peers } = await start(3, 3, undefined, 1, { engine });
+  await expect.poll(() => [peers.isUp(nodeId('n1')), peers.isUp(nodeId('n2'))]).toEqual([true, true]);
+  expect(nodes.map(({ store }) => store.identity.format)).not.toContain(10);
 });

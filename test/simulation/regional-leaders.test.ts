@@ -220,7 +220,7 @@ test('a region restarts and serves local requests while it is cut off', async ()
   await world.pass(1_000);
   for (const node of nodesIn('eu')) cluster.start(node);
   await world.pass(3_000);
-  // This is the cluster's first CRDT, so it needs a storage format that all members have agreed on.
+  // This is the cluster's first CRDT, so it would fail if its storage format had to be negotiated with the other regions.
   const update = UpdateRequest.fromJSON({
     key: { ...key, bucket: 'default' },
     changes: [{ count: 1 }],

@@ -6,6 +6,8 @@
  * store. From then on, older releases refuse to open that member's data directory, and the member rejects peers that can't read the
  * format. Once every store has the new format, any node may write records in it. A store that is created later adopts the format of
  * the first peer that it connects to.
+ *
+ * A cluster that is founded with regions skips both steps, because no older release can start with its configuration.
  */
 
 export interface StorageFormats {
@@ -46,9 +48,9 @@ export function encodeFormatEntry(format: number, generation: number, written: n
 /**
  * Returns the newest format that a member may write, according to its gossip entry. Older releases omit this field.
  *
- * If one member may write a format, then all members may. A member starts writing a format only after every existing store has been
- * upgraded to it, and stores that are created later adopt the format too. For the same reason, the entry remains valid after the
- * member restarts.
+ * If one member may write a format, then all members may. A member starts writing a format only once no member can run an older
+ * release, and every store adopts the format when it connects to that member. For the same reason, the entry remains valid after
+ * the member restarts.
  */
 export function writtenIn(news: string | undefined): number {
   const written = Number((news ?? '').split(' ')[2]);

@@ -4,6 +4,7 @@ import type { Config } from '../../config/config.ts';
 import { hasRegions } from '../../core/cluster-map/cluster-map.ts';
 import { regionsFormat } from '../../core/cluster-map/map-format.ts';
 import { nodeId } from '../../core/identity.ts';
+import { firstFormat } from '../../core/membership/storage-format.ts';
 import { approversOf } from '../../core/membership/store-validity.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { FormatAgreement } from '../../membership/format-agreement.ts';
@@ -75,10 +76,20 @@ export function wirePeers(
     },
     config,
   );
-  const foundingFormat = layout.version === 1 && hasRegions(layout.map) ? regionsFormat : undefined;
+  const foundingFormat = (): number =>
+    layout.version === 1 && hasRegions(layout.map) ? regionsFormat : firstFormat;
   const formats = new FormatAgreement(
-    { log, layout, identity, peers, gossip: peers.gossip, closing, onDemand: [dataTypes, groups] },
-    { generation, forcedFormat: options.newestFormat, foundingFormat },
+    {
+      log,
+      layout,
+      identity,
+      peers,
+      gossip: peers.gossip,
+      closing,
+      onDemand: [dataTypes, groups],
+      foundingFormat,
+    },
+    { generation, forcedFormat: options.newestFormat },
   );
   formats.start();
   return peers;

@@ -110,7 +110,8 @@ export type IdentityName = (typeof names)[number];
 export interface StoredIdentity {
   /** The newest format that this store's replicated data may be in. */
   readonly format: number;
-  readonly hasValueFiles: boolean;
+  /** The format that this directory needs regardless of the other members, or 0. See `IdentityStore.adoptLocalFormat`. */
+  readonly localFormat: number;
   /** The newest format that every member's store is known to support, or 0 if the members have not agreed on one. */
   readonly writtenFormat: number;
   readonly replicaId: number;
@@ -199,10 +200,10 @@ export async function readIdentity(
   const replicaId = integer('replica');
   const inDots = optional('epoch-replica');
   // Require both `format` and `shared-format`, because the process may have crashed between the two writes.
-  const hasValueFiles = format >= valueFilesFormat && present.has('shared-format');
+  const hasLocalFormat = format >= valueFilesFormat && present.has('shared-format');
   return {
-    format: hasValueFiles ? integer('shared-format') : format,
-    hasValueFiles,
+    format: hasLocalFormat ? integer('shared-format') : format,
+    localFormat: hasLocalFormat ? format : 0,
     writtenFormat: optional('written-format'),
     replicaId,
     epochs: {

@@ -7,13 +7,7 @@ import { systemEnv } from '../../env/system-env.ts';
 import { EngineError, type StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { sealValue } from '../value-envelope.ts';
-import {
-  groupsFormat,
-  IdentityError,
-  type IdentityOptions,
-  newestFormat,
-  valueFilesFormat,
-} from './identity-format.ts';
+import { IdentityError, type IdentityOptions, newestFormat } from './identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './identity-store.ts';
 import { RecordStore } from './record-store.ts';
 
@@ -85,42 +79,6 @@ describe('identity', () => {
       code: 'newer-format',
       message: expect.stringContaining(`format ${newestFormat + 1}`),
     });
-  });
-
-  test('a raised format persists and locks out releases that cannot read it', async () => {
-    const store = await open({ newestFormat: 3 });
-    expect([store.format, store.writtenFormat]).toEqual([1, 0]);
-    await store.raiseFormat(3);
-    await store.noteWrittenFormat(2);
-    const again = await open({ newestFormat: 3 });
-    expect([again.format, again.writtenFormat]).toEqual([3, 2]);
-    await expect(open({ newestFormat: 2 })).rejects.toMatchObject({ code: 'newer-format' });
-  });
-
-  test('value files lock out earlier releases but do not change the format reported to peers', async () => {
-    const store = await open();
-    await store.raiseFormat(3);
-    store.adoptValueFiles();
-    await store.raiseFormat(6);
-    const again = await open();
-    expect(again.format).toBe(6);
-    again.adoptValueFiles();
-    await again.raiseFormat(groupsFormat);
-    expect((await open()).format).toBe(groupsFormat);
-    await expect(open({ newestFormat: groupsFormat })).rejects.toMatchObject({ code: 'newer-format' });
-    await again.raiseFormat(newestFormat);
-    expect((await open()).format).toBe(newestFormat);
-    await expect(open({ newestFormat: valueFilesFormat })).rejects.toMatchObject({ code: 'newer-format' });
-  });
-
-  test('a stored cluster map locks out releases that would place keys by the configuration file', async () => {
-    const store = await open();
-    await store.saveMapVotes('votes', undefined);
-    expect([store.format, store.mapVotes, store.clusterMap]).toEqual([1, 'votes', undefined]);
-    await store.saveClusterMap('map 2', 2);
-    const again = await open({ decideLayout: () => ({ kind: 'damaged' }) });
-    expect([again.format, again.mapVotes, again.clusterMap]).toEqual([2, 'votes', 'map 2']);
-    await expect(open({ newestFormat: 1 })).rejects.toMatchObject({ code: 'newer-format' });
   });
 
   test('rejects records without an identity', async () => {

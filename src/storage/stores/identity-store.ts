@@ -27,7 +27,6 @@ import {
   putText,
   readIdentity,
   type StoredIdentity,
-  valueFilesFormat,
 } from './identity-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
@@ -55,7 +54,7 @@ export async function openIdentityStore(
   const former: StoredIdentity = stored ?? {
     ...newId(deps.env),
     format: firstFormat,
-    hasValueFiles: false,
+    localFormat: 0,
     writtenFormat: 0,
     highWaterMicros: 0,
     endedClean: true,
@@ -207,7 +206,7 @@ export class IdentityStore {
   #layout: OpenedLayout | undefined;
   readonly #formatListeners: ((format: number) => void)[] = [];
   #format: number;
-  #hasValueFiles: boolean;
+  #localFormat: number;
   #writtenFormat: number;
   #clusterMap: string | undefined;
   #mapVotes: string | undefined;
@@ -226,7 +225,7 @@ export class IdentityStore {
     const { stored } = opened;
     this.#layout = opened.layout;
     this.#format = stored.format;
-    this.#hasValueFiles = stored.hasValueFiles;
+    this.#localFormat = stored.localFormat;
     this.#writtenFormat = stored.writtenFormat;
     this.#clusterMap = stored.clusterMap;
     this.#mapVotes = stored.mapVotes;
@@ -313,21 +312,21 @@ export class IdentityStore {
     for (const listener of this.#formatListeners) listener(format);
   }
 
-  /** Allows the store to use value files. Releases that can't read them will then reject the directory. */
-  adoptValueFiles(): void {
-    if (this.#hasValueFiles) return;
-    this.#hasValueFiles = true;
-    // If this fails, the large value that is queued after it fails, too.
+  /** Makes releases that can't read this format reject the directory. Peers don't adopt the format, because `format` is unchanged. */
+  adoptLocalFormat(format: number): void {
+    if (format <= this.#localFormat) return;
+    this.#localFormat = format;
+    // If this fails, the writes that are queued after it fail, too.
     this.#storeFormat().catch(() => undefined);
   }
 
   async #storeFormat(): Promise<void> {
     const write = (name: IdentityName, format: number): Promise<void> =>
       this.#commit.write(put(this.#crc32, name, number64(format)), { sync: true });
-    if (!this.#hasValueFiles) return await write('format', this.#format);
+    if (this.#localFormat === 0) return await write('format', this.#format);
     // Write `shared-format` first, because it takes effect as soon as `format` is stored.
     const shared = write('shared-format', this.#format);
-    await Promise.all([shared, write('format', Math.max(this.#format, valueFilesFormat))]);
+    await Promise.all([shared, write('format', Math.max(this.#format, this.#localFormat))]);
   }
 
   /** Registers a listener that is called after a new format is on disk, including when a cluster map raises the format. */
@@ -335,7 +334,7 @@ export class IdentityStore {
     this.#formatListeners.push(listener);
   }
 
-  /** Records that every member's store supports this format. */
+  /** Records that this format may be written, because no member can run a release that doesn't read it. */
   async noteWrittenFormat(format: number): Promise<void> {
     this.#writtenFormat = format;
     await this.#commit.write(put(this.#crc32, 'written-format', number64(format)), { sync: true });
