@@ -24,7 +24,7 @@ const formatEntry = 'storage-format';
 export interface FormatAgreementDependencies {
   readonly log: Logger;
   readonly layout: { readonly others: readonly { readonly id: string }[] };
-  /** Returns the format that the configuration requires while the node uses map 1, and `firstFormat` afterward. */
+  /** Returns the format that map 1 requires. Returns `firstFormat` under a later map, and while the node waits for witnesses. */
   readonly foundingFormat: () => number;
   readonly identity: Pick<
     IdentityStore,
@@ -101,17 +101,21 @@ export class FormatAgreement {
     return Math.max(firstFormat, this.#deps.identity.writtenFormat);
   }
 
-  /**
-   * Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format.
-   *
-   * An accepted peer also has this node's configuration, which an older release couldn't start with if it requires a newer format.
-   * That format therefore needs no negotiation, so the first local CRDT update of a new cluster doesn't wait for other regions.
-   */
+  /** Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format. */
   checkHandshake(peer: Hello): void {
-    const foundingFormat = this.#deps.foundingFormat();
-    const format = Math.max(formatOf(peer), foundingFormat);
+    this.adoptFoundingFormat();
+    const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
-    if (foundingFormat > this.writable) this.#noteWritten(foundingFormat);
+  }
+
+  /**
+   * Call this once peers have accepted this node's configuration. An older release can't start with a configuration that requires a
+   * newer format, so that format needs no negotiation. The first local CRDT update then doesn't wait for other regions.
+   */
+  adoptFoundingFormat(): void {
+    const format = this.#deps.foundingFormat();
+    if (format > this.#deps.identity.format) this.#raise(format);
+    if (format > this.writable) this.#noteWritten(format);
   }
 
   /** Upgrades the storage format if the other members are ready for it. */

@@ -45,7 +45,8 @@ export async function adoptStoredMap(
   }
   if (map === undefined || map.number === 1) {
     // Map 1 is never stored, so lock out earlier releases here. The configuration may have regions by mistake, so the node doesn't
-    // report this format to peers until one of them accepts the configuration. A node that waits for witnesses stores no data yet.
+    // report this format to peers until one of them accepts the configuration. A node that waits for witnesses stores no data, and
+    // adopts the format once all of them have accepted it (wiring/wire-peers.ts).
     if (hasRegions(layout.map) && identity.layoutWitnesses.length === 0)
       identity.adoptLocalFormat(regionsFormat);
     return;

@@ -120,15 +120,37 @@ test('two founders of a cluster with regions write format 10 without waiting for
   await expect.poll(() => nodes.map(({ store }) => store.identity.writtenFormat)).toEqual([10, 10]);
 });
 
+/** Stops the last node that was started, without closing its engine. */
+async function stopLast(): Promise<void> {
+  const { peers, store } = nodes.pop() as NodeParts;
+  await peers.stop();
+  await store.identity.endCleanly();
+}
+
+test('empty nodes that are restarted with regions adopt format 10 only once all of them have regions', async () => {
+  const engines = [openMemoryEngine(), openMemoryEngine(), openMemoryEngine()];
+  const restart = async (number: number): Promise<NodeParts> => {
+    const engine = engines[number - 1];
+    await start(number, 3, undefined, 1, { engine });
+    await stopLast();
+    return await start(number, 3, undefined, 1, { region: 'eu', engine });
+  };
+  const formats = (): number[] => nodes.map(({ store }) => store.identity.format);
+  const [first] = [await restart(1), await restart(2)];
+  await expect.poll(() => first.peers.isUp(nodeId('n2'))).toBe(true);
+  expect(formats()).toEqual([1, 1]);
+  await restart(3);
+  await Promise.all(nodes.map(({ peers }) => peers.joined));
+  expect(formats()).toEqual([10, 10, 10]);
+});
+
 test('an empty node that was once started with regions by mistake does not upgrade the cluster', async () => {
   await start(1, 3, undefined);
   await start(2, 3, 8);
   const engine = openMemoryEngine();
   const mistaken = await start(3, 3, undefined, 1, { region: 'eu', engine });
   await mistaken.peers.joined;
-  nodes.pop();
-  await mistaken.peers.stop();
-  await mistaken.store.identity.endCleanly();
+  await stopLast();
   const { peers } = await start(3, 3, undefined, 1, { engine });
   await expect.poll(() => [peers.isUp(nodeId('n1')), peers.isUp(nodeId('n2'))]).toEqual([true, true]);
   expect(nodes.map(({ store }) => store.identity.format)).not.toContain(10);

@@ -76,8 +76,11 @@ export function wirePeers(
     },
     config,
   );
+  const needsWitnesses = identity.layoutWitnesses.length > 0;
   const foundingFormat = (): number =>
-    layout.version === 1 && hasRegions(layout.map) ? regionsFormat : firstFormat;
+    layout.version === 1 && hasRegions(layout.map) && (!needsWitnesses || peers.hasJoined)
+      ? regionsFormat
+      : firstFormat;
   const formats = new FormatAgreement(
     {
       log,
@@ -92,5 +95,6 @@ export function wirePeers(
     { generation, forcedFormat: options.newestFormat },
   );
   formats.start();
+  if (needsWitnesses) void peers.joined.then(() => formats.adoptFoundingFormat());
   return peers;
 }

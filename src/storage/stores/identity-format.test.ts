@@ -6,7 +6,13 @@ import { nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
-import { groupsFormat, type IdentityOptions, newestFormat, valueFilesFormat } from './identity-format.ts';
+import {
+  groupsFormat,
+  type IdentityOptions,
+  newestFormat,
+  put,
+  valueFilesFormat,
+} from './identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './identity-store.ts';
 
 let engine: StorageEngine;
@@ -65,4 +71,27 @@ test('a stored cluster map locks out releases that would place keys by the confi
   const again = await open({ decideLayout: () => ({ kind: 'damaged' }) });
   expect([again.format, again.mapVotes, again.clusterMap]).toEqual([2, 'votes', 'map 2']);
   await expect(open({ newestFormat: 1 })).rejects.toMatchObject({ code: 'newer-format' });
+});
+
+/** Stores only the first of the two entries that a format upgrade writes, as a crash between them does. */
+function storeSharedFormat(format: number): Promise<void> {
+  return engine.write([put(crc32, 'shared-format', Uint8Array.of(0, 0, 0, 0, 0, 0, 0, format))], {
+    sync: true,
+  });
+}
+
+test('a restart finishes an upgrade that a crash interrupted', async () => {
+  const store = await open();
+  store.adoptLocalFormat(valueFilesFormat);
+  await store.endCleanly();
+  await storeSharedFormat(newestFormat);
+  expect((await open()).format).toBe(newestFormat);
+  await expect(open({ newestFormat: valueFilesFormat })).rejects.toMatchObject({ code: 'newer-format' });
+});
+
+test('an interrupted adoption of value files does not undo a later upgrade', async () => {
+  await open();
+  await storeSharedFormat(1);
+  await (await open()).raiseFormat(newestFormat);
+  expect((await open()).format).toBe(newestFormat);
 });

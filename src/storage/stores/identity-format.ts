@@ -112,7 +112,7 @@ export interface StoredIdentity {
   readonly format: number;
   /** The format that this directory needs regardless of the other members, or 0. See `IdentityStore.adoptLocalFormat`. */
   readonly localFormat: number;
-  /** The newest format that every member's store is known to support, or 0 if the members have not agreed on one. */
+  /** The newest format that may be written, or 0 if the members have not agreed on one. */
   readonly writtenFormat: number;
   readonly replicaId: number;
   readonly epochs: StoredEpochs;

@@ -27,6 +27,7 @@ import {
   putText,
   readIdentity,
   type StoredIdentity,
+  valueFilesFormat,
 } from './identity-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
@@ -96,6 +97,9 @@ export async function openIdentityStore(
       put(deps.crc32, 'former-mark', number64(previous.formerMark)),
     );
   }
+  // The last run may have crashed after it raised `shared-format`, but before it raised `format`.
+  if (former.localFormat > 0 && former.format > former.localFormat)
+    operations.push(put(deps.crc32, 'format', number64(former.format)));
   if (former.setBack) operations.push(put(deps.crc32, 'set-back', Uint8Array.of(0)));
   if (layout !== undefined && layout.witnesses.length === 0 && layout.remember !== former.layout) {
     operations.push(putText(deps.crc32, 'layout', layout.remember));
@@ -299,7 +303,7 @@ export class IdentityStore {
     return this.#format;
   }
 
-  /** The newest format that is known to be safe to write, because every member supports it. */
+  /** The newest format that may be written, because no member can run a release that doesn't read it. */
   get writtenFormat(): number {
     return this.#writtenFormat;
   }
@@ -323,10 +327,11 @@ export class IdentityStore {
   async #storeFormat(): Promise<void> {
     const write = (name: IdentityName, format: number): Promise<void> =>
       this.#commit.write(put(this.#crc32, name, number64(format)), { sync: true });
-    if (this.#localFormat === 0) return await write('format', this.#format);
+    const directoryFormat = Math.max(this.#format, this.#localFormat);
+    if (directoryFormat < valueFilesFormat) return await write('format', directoryFormat);
     // Write `shared-format` first, because it takes effect as soon as `format` is stored.
     const shared = write('shared-format', this.#format);
-    await Promise.all([shared, write('format', Math.max(this.#format, this.#localFormat))]);
+    await Promise.all([shared, write('format', directoryFormat)]);
   }
 
   /** Registers a listener that is called after a new format is on disk, including when a cluster map raises the format. */
@@ -334,7 +339,7 @@ export class IdentityStore {
     this.#formatListeners.push(listener);
   }
 
-  /** Records that this format may be written, because no member can run a release that doesn't read it. */
+  /** Records that this format may be written. */
   async noteWrittenFormat(format: number): Promise<void> {
     this.#writtenFormat = format;
     await this.#commit.write(put(this.#crc32, 'written-format', number64(format)), { sync: true });
