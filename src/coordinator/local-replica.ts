@@ -86,10 +86,6 @@ export class LocalReplica implements ReplicaClient {
       done(wrongLayout);
       return;
     }
-    if (this.#deps.isSyncing(recordKey)) {
-      done({ kind: 'failed', reason: 'syncing' });
-      return;
-    }
     let response: ReplicaReadResponse;
     try {
       response = responseOf(this.#deps.records.read(recordKey), digestOnly);
@@ -97,7 +93,9 @@ export class LocalReplica implements ReplicaClient {
       if (!(error instanceof EngineError)) throw error;
       response = { kind: 'failed', reason: 'storage-failed' };
     }
-    done(response);
+    // A store can't finish syncing until read repair has restored its corrupt records, so it must report them.
+    const isCorrupt = response.kind === 'failed' && response.reason === 'record-damaged';
+    done(!isCorrupt && this.#deps.isSyncing(recordKey) ? { kind: 'failed', reason: 'syncing' } : response);
   }
 
   /** Times out after `timeoutMs` like a peer call, because the disk can be slow. */

@@ -13,7 +13,7 @@ import type { FindResponse, MergeResponse, ReplicaReadResponse } from './replica
 const key = Uint8Array.of(1);
 const repair = { origin: 'read-repair', sync: true } as const;
 
-function localOf(records: Partial<LocalRecords>) {
+function localOf(records: Partial<LocalRecords>, isSyncing = false) {
   const env = new FakeEnv();
   const unexpected: unknown[] = [];
   const all: LocalRecords = {
@@ -26,7 +26,7 @@ function localOf(records: Partial<LocalRecords>) {
   const replica = new LocalReplica(nodeId('a'), {
     records: all,
     layout: { serving: 1 },
-    isSyncing: () => false,
+    isSyncing: () => isSyncing,
     timers: env.timers,
     onUnexpected: (error) => unexpected.push(error),
   });
@@ -62,6 +62,15 @@ test('a local merge reports its result once and never causes an unhandled reject
   expect((await mergedBy({ merge: () => Promise.resolve({ kind: 'damaged' }) })).responses).toEqual([
     { kind: 'failed', reason: 'record-damaged' },
   ]);
+});
+
+test.each([
+  ['absent', 'syncing'],
+  ['damaged', 'record-damaged'],
+] as const)('a syncing store fails a local read of a record that is %s with %s', (kind, reason) => {
+  const responses: ReplicaReadResponse[] = [];
+  localOf({ read: () => ({ kind }) }, true).replica.read(key, false, 100, (each) => responses.push(each), 1);
+  expect(responses).toEqual([{ kind: 'failed', reason }]);
 });
 
 test('a local merge that hangs on the disk times out like a peer call', async () => {

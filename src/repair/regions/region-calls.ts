@@ -12,6 +12,13 @@ const syncing: ReplyBody = replicaError(
   'the store started empty and has not synced with the other replicas yet',
 );
 
+/** Rejects a read, but still reports a corrupt record. The store can't finish syncing until read repair has restored that record. */
+function whileSyncing(reply: ReplyBody | Promise<ReplyBody>): ReplyBody | Promise<ReplyBody> {
+  if (reply instanceof Promise) return reply.then(whileSyncing);
+  const isCorrupt = reply.$case === 'error' && reply.value.kind === ReplicaError_Kind.KIND_RECORD_DAMAGED;
+  return isCorrupt ? reply : syncing;
+}
+
 interface RegionCallsDependencies {
   readonly emptyStore: Pick<EmptyStore, 'isSyncing' | 'rejectsKey'>;
   readonly backlog: Pick<HintBacklog, 'isReplayingTo'>;
@@ -27,7 +34,9 @@ export function withRegionCalls(
     ...calls,
     ...barrierSteps.calls,
     read: (call, context) =>
-      call.repair !== true && emptyStore.rejectsKey(call.key) ? syncing : read(call, context),
+      call.repair !== true && emptyStore.rejectsKey(call.key)
+        ? whileSyncing(read(call, context))
+        : read(call, context),
     followChanges: (call, context) =>
       emptyStore.rejectsKey(call.from) ? syncing : followChanges(call, context),
     readTree: (call, context) => {
