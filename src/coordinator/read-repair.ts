@@ -217,7 +217,7 @@ export class ReadRepair {
 
   /**
    * Catches up a store that started empty. Such a store serves no reads, so it can't count toward the quorum, and a read would not
-   * repair it.
+   * repair a record that is only stale.
    */
   async #fill(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome> {
     const { env, self, clientOf } = this.#deps;

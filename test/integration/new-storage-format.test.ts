@@ -32,7 +32,7 @@ async function start(
   count: number,
   reads: number | undefined,
   holds = 1,
-  { region, engine = openMemoryEngine() }: { region?: string; engine?: StorageEngine } = {},
+  { region, engine = openMemoryEngine() }: { region?: string; engine?: StorageEngine | undefined } = {},
 ): Promise<NodeParts> {
   const members = Array.from({ length: count }, (_, index) => ({
     id: `n${index + 1}`,
