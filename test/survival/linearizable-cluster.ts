@@ -73,17 +73,16 @@ async function begin(
   }
 }
 
-/** Restarts a node with an empty disk. Returns the time in milliseconds until its new store votes. */
+/** Restarts a node with an empty disk. Returns the time in milliseconds until all nodes count the vote of its new store. */
 export async function emptyDisk(cluster: SurvivalCluster, number: number): Promise<number> {
   const victim = cluster.node(number);
-  const witness = cluster.others(victim)[0] as RealNode;
-  const { mapNumber: before } = await statusOf(witness);
+  const before = await newestMapOf(cluster);
   await victim.kill('SIGKILL');
   rmSync(victim.data, { recursive: true });
   cluster.chaos.start(number);
   const tookMs = await waitFor(`${victim.id} votes again`, mapWithinMs, async () => {
-    const { mapNumber } = await statusOf(witness);
-    return mapNumber >= before + mapsUntilVote;
+    const statuses = await Promise.all(cluster.nodes.map(statusOf));
+    return statuses.every(({ mapNumber }) => mapNumber >= before + mapsUntilVote);
   });
   await cluster.allUp(upWithinMs);
   return tookMs;
@@ -100,6 +99,12 @@ export async function changeWeight(node: RealNode, weight: number): Promise<void
     const { mapNumber, change } = await statusOf(node);
     return mapNumber > plan.mapNumber && change?.state === ClusterChange_State.STATE_DONE;
   });
+}
+
+/** The nodes adopt a map at different times, so any one of them may be behind. */
+async function newestMapOf({ nodes }: SurvivalCluster): Promise<number> {
+  const statuses = await Promise.all(nodes.map(statusOf));
+  return Math.max(...statuses.map(({ mapNumber }) => mapNumber));
 }
 
 function serviceOf(node: RealNode): ClusterServiceClient {
