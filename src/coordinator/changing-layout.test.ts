@@ -1,8 +1,10 @@
 import { expect, test } from 'vitest';
 import {
+  bucket,
   CoordinatedCluster,
   madeOf,
   queued,
+  recordKey,
   recordOf,
   timeoutMs,
 } from '../../test/support/clusters/coordinated-cluster.ts';
@@ -34,6 +36,29 @@ test('a read fails if the newer map does not arrive in time', async () => {
   const cluster = new CoordinatedCluster('abc');
   cluster.of('b').reading = 'wrong-layout';
   expect(await cluster.end(cluster.read('all'))).toMatchObject({ kind: 'replica-failure' });
+});
+
+test('retries an inspection under the newer map when a replica rejects the old one', async () => {
+  const cluster = new CoordinatedCluster('abc', { fallbacks: 'd' });
+  cluster.of('d').record = recordOf(5);
+  behind(cluster, 'a', () => cluster.adopt('abd'));
+  expect(await cluster.end(cluster.coordinator.inspect(recordKey, bucket, timeoutMs))).toMatchObject([
+    { node: 'a', response: { kind: 'absent' } },
+    { node: 'b', response: { kind: 'absent' } },
+    { node: 'd', response: { kind: 'found' } },
+  ]);
+});
+
+test('an inspection reports the other replicas before its deadline if the newer map does not arrive', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  cluster.of('b').reading = 'wrong-layout';
+  const deadlineMs = cluster.env.clock.monotonicMs() + timeoutMs;
+  expect(await cluster.end(cluster.coordinator.inspect(recordKey, bucket, deadlineMs))).toMatchObject([
+    { response: { kind: 'absent' } },
+    { response: { kind: 'unreachable' } },
+    { response: { kind: 'absent' } },
+  ]);
+  expect(cluster.env.clock.monotonicMs()).toBeLessThan(deadlineMs);
 });
 
 test('in the joint phase a write must meet its level in both the old and the new replicas', async () => {

@@ -186,10 +186,17 @@ export class Coordinator implements Coordination {
     return this.#readsFor(operation).findWrite(operation, requestId);
   }
 
-  inspect(recordKey: Uint8Array, { name }: Bucket, deadlineMs: number): Promise<readonly ReplicaView[]> {
-    const { homes: replicas, layoutVersion: placedBy } = this.#deps.lists.place(name, recordKey);
-    const timeoutMs = Math.max(1, deadlineMs - this.#deps.env.clock.monotonicMs());
-    return inspectKey(replicas.map(this.#deps.clientOf), { recordKey, placedBy }, timeoutMs);
+  async inspect(recordKey: Uint8Array, bucket: Bucket, deadlineMs: number): Promise<readonly ReplicaView[]> {
+    const { env, lists, clientOf } = this.#deps;
+    const placed = lists.place(bucket.name, recordKey);
+    const leftMs = (): number => Math.max(1, deadlineMs - env.clock.monotonicMs());
+    const key = { recordKey, placedBy: placed.layoutVersion };
+    const views = await inspectKey(placed.homes.map(clientOf), key, leftMs());
+    if (!views.some(({ response }) => response.kind === 'unreachable' && response.why === 'wrong-layout'))
+      return views;
+    // Wait for only half of the remaining time, so that the caller still gets these views if the newer map doesn't arrive.
+    const hasNewerMap = await lists.waitForNewerMap(placed, deadlineMs - leftMs() / 2);
+    return hasNewerMap ? await this.inspect(recordKey, bucket, deadlineMs) : views;
   }
 
   /** Schedules a background repair of the key. */
