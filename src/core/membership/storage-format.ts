@@ -10,6 +10,9 @@
  * A cluster that is founded with regions skips both steps, because no older release can start with its configuration.
  */
 
+import { type ClusterMap, hasRegions } from '../cluster-map/cluster-map.ts';
+import { regionsFormat } from '../cluster-map/map-format.ts';
+
 export interface StorageFormats {
   /** The newest format that the member's release can read. */
   readonly reads: number;
@@ -19,6 +22,14 @@ export interface StorageFormats {
 
 /** The format that every release can read. */
 export const firstFormat = 1;
+
+/**
+ * Returns the format that a cluster may write without negotiating it. `isLayoutAccepted` is false while other members still have to
+ * accept this node's changed layout, which may be a mistake.
+ */
+export function foundingFormatOf(map: ClusterMap, isLayoutAccepted: boolean): number {
+  return map.number === 1 && hasRegions(map) && isLayoutAccepted ? regionsFormat : firstFormat;
+}
 
 /**
  * Returns the format that this node should try to switch the cluster to. An optional format is adopted only if every member can

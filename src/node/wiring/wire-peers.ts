@@ -1,10 +1,8 @@
 /** Sets up this node's peer connections and storage format negotiation. */
 
 import type { Config } from '../../config/config.ts';
-import { hasRegions } from '../../core/cluster-map/cluster-map.ts';
-import { regionsFormat } from '../../core/cluster-map/map-format.ts';
 import { nodeId } from '../../core/identity.ts';
-import { firstFormat } from '../../core/membership/storage-format.ts';
+import { foundingFormatOf } from '../../core/membership/storage-format.ts';
 import { approversOf } from '../../core/membership/store-validity.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { FormatAgreement } from '../../membership/format-agreement.ts';
@@ -77,10 +75,7 @@ export function wirePeers(
     config,
   );
   const needsWitnesses = identity.layoutWitnesses.length > 0;
-  const foundingFormat = (): number =>
-    layout.version === 1 && hasRegions(layout.map) && (!needsWitnesses || peers.hasJoined)
-      ? regionsFormat
-      : firstFormat;
+  const foundingFormat = (): number => foundingFormatOf(layout.map, !needsWitnesses || peers.hasJoined);
   const formats = new FormatAgreement(
     {
       log,
