@@ -81,6 +81,7 @@ export class LocalReplica implements ReplicaClient {
     _timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
     placedBy: number,
+    includeSyncing = false,
   ): void {
     if (placedBy !== this.#deps.layout.serving) {
       done(wrongLayout);
@@ -95,7 +96,8 @@ export class LocalReplica implements ReplicaClient {
     }
     // A store can't finish syncing until read repair has restored its corrupt records, so it must report them.
     const isCorrupt = response.kind === 'failed' && response.reason === 'record-damaged';
-    done(!isCorrupt && this.#deps.isSyncing(recordKey) ? { kind: 'failed', reason: 'syncing' } : response);
+    const isRejected = !isCorrupt && !includeSyncing && this.#deps.isSyncing(recordKey);
+    done(isRejected ? { kind: 'failed', reason: 'syncing' } : response);
   }
 
   /** Times out after `timeoutMs` like a peer call, because the disk can be slow. */

@@ -74,6 +74,7 @@ export class PeerReplica implements ReplicaClient {
     timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
     placedBy: number,
+    includeSyncing?: boolean,
   ): void {
     const responded = (outcome: CallOutcome) => {
       const reply = typedOutcome('read', outcome);
@@ -87,7 +88,8 @@ export class PeerReplica implements ReplicaClient {
       }
       return done({ kind: 'record', bytes: found ? record : undefined });
     };
-    this.#link.call({ $case: 'read', value: { key: recordKey, digestOnly } }, timeoutMs, responded, placedBy);
+    const value = { key: recordKey, digestOnly, repair: includeSyncing };
+    this.#link.call({ $case: 'read', value }, timeoutMs, responded, placedBy);
   }
 
   merge(

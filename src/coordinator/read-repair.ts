@@ -18,6 +18,7 @@ import {
   staysLocal,
 } from '../core/coordinator/consistency-level.ts';
 import { requireLevel } from '../core/coordinator/failure.ts';
+import { fullRestoreGroupsOf } from '../core/coordinator/full-restore.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Throttle } from '../core/rate-limit/throttle.ts';
@@ -141,7 +142,7 @@ export class ReadRepair {
     for (let responses = candidates.length; responses >= 1; responses--)
       attempts.push({ groups: [{ nodes: replicas, responses }], blockingRepair: true });
     const options = { ...repair, candidates, attempts };
-    const restoreFrom = restoreGroupsOf(owners, regionOf);
+    let restoreFrom = restoreGroupsOf(owners, regionOf);
 
     let result = await this.#read({ ...options, restoreFrom: undefined });
     // If a record is corrupt, read the replicas again before restoring it. Since the first read, the replicas (including the
@@ -149,13 +150,18 @@ export class ReadRepair {
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
     if (isCorrupt && isLocal) return await this.#repair(key, false);
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
+    const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);
+    const fullGroups = isCorrupt ? fullRestoreGroupsOf(result.core, replicas, restoreFrom) : undefined;
+    if (fullGroups !== undefined) {
+      restoreFrom = fullGroups;
+      result = await this.#read({ ...options, restoreFrom, includeSyncing: true });
+    }
 
     const restorable = result.core.canRestore(self, restoreFrom);
     if (result.kind !== 'answer') return { restorable, isLost: false, hasQuorum: false };
     if (result.repairStarted) metrics.readRepairs.add();
     // The bucket may have been deleted during the read.
     if (isLostHere(result, self, replicas.length) && lists.hasBucket(bucket.name)) discardCorrupt(recordKey);
-    const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);
     return { restorable, isLost: restorable && result.record === undefined, hasQuorum };
   }
 

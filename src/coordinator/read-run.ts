@@ -41,6 +41,8 @@ export interface ReadRunOptions {
   readonly candidates: readonly NodeId[];
   /** See `ReadCoreOptions`. */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
+  /** If true, stores that are still syncing respond too. See `fullRestoreGroupsOf`. */
+  readonly includeSyncing?: boolean;
   /** The levels to try, in order. The read uses the first level that the responses satisfy. */
   readonly attempts: readonly ReadAttempt[];
   readonly minContext: CausalContext | undefined;
@@ -180,6 +182,7 @@ export class ReadRun {
         this.#remainingMs(),
         (response) => this.#responded(node, response),
         this.#options.placedBy,
+        this.#options.includeSyncing,
       );
   }
 

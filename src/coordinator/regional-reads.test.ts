@@ -216,6 +216,47 @@ test('the only local replica is restored from another region after a local read 
   expect(cluster.of('a').record).toEqual(record);
 });
 
+/** The local record is corrupt, and it can't be restored without the stores in `us`, which are still syncing. */
+function withSyncingRegion(): CoordinatedCluster {
+  const cluster = regional('abxy');
+  cluster.of('a').reading = 'record-damaged';
+  for (const name of 'xy') cluster.of(name).reading = 'syncing';
+  return cluster;
+}
+
+test('syncing stores help to restore a corrupt record only if every replica responds', async () => {
+  const cluster = withSyncingRegion();
+  cluster.of('b').record = recordOf(1);
+  store(cluster, 'y');
+  cluster.down.add(nodeId('y'));
+  cluster.coordinator.repairLater(bucket, recordKey);
+  await repaired(cluster);
+  expect(cluster.of('a').record).toBeUndefined();
+
+  cluster.down.clear();
+  cluster.coordinator.repairLater(bucket, recordKey);
+  await repaired(cluster);
+  expect(cluster.of('a').record).toEqual(recordOf(1, 5));
+});
+
+test('a corrupt record is kept if a syncing store fails during the restore', async () => {
+  const cluster = withSyncingRegion();
+  store(cluster, 'b');
+  const last = cluster.of('y');
+  last.read = (_key, _digestOnly, _timeoutMs, done, _placedBy, includeSyncing) =>
+    done({ kind: 'failed', reason: includeSyncing ? 'lost' : 'syncing' });
+  cluster.coordinator.repairLater(bucket, recordKey);
+  await repaired(cluster);
+  expect(cluster.of('a').record).toBeUndefined();
+});
+
+test('a corrupt record is discarded if no other replica has the key, including the syncing stores', async () => {
+  const cluster = withSyncingRegion();
+  cluster.coordinator.repairLater(bucket, recordKey);
+  await repaired(cluster);
+  expect(cluster.givenUp).toBe(1);
+});
+
 /** Runs a removal whose replica must catch up first. Returns what the replica then learned, and whom the catch-up called. */
 async function caughtUp(
   cluster: CoordinatedCluster,

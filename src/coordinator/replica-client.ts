@@ -84,12 +84,14 @@ export type ForwardResponse = { readonly kind: 'result'; readonly bytes: Uint8Ar
 /** `placedBy` is the map version that the caller used to find the replicas. A replica rejects the call if its version differs. */
 export interface ReplicaClient {
   readonly node: NodeId;
+  /** A store that started empty rejects reads until it has synced, unless `includeSyncing` is true. */
   read(
     recordKey: Uint8Array,
     digestOnly: boolean,
     timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
     placedBy: number,
+    includeSyncing?: boolean,
   ): void;
   merge(
     recordKey: Uint8Array,

@@ -28,8 +28,8 @@ function tracedLocal(client: ReplicaClient, parent: Span): ReplicaClient {
   };
   return {
     node: client.node,
-    read: (key, digestOnly, timeoutMs, done, placedBy) =>
-      client.read(key, digestOnly, timeoutMs, timed('replica/read', done), placedBy),
+    read: (key, digestOnly, timeoutMs, done, ...rest) =>
+      client.read(key, digestOnly, timeoutMs, timed('replica/read', done), ...rest),
     merge: (key, record, options, timeoutMs, done, placedBy) => {
       const name = options.origin === 'write' ? 'replica/write' : 'replica/repair';
       client.merge(key, record, options, timeoutMs, timed(name, done), placedBy);

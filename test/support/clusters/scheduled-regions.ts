@@ -127,6 +127,15 @@ export class ScheduledRegions {
     for (const id of ids) this.#member(id).engine = new LastingEngine();
   }
 
+  /** Flips a bit in every record of a stopped node. */
+  async corruptRecords(id: string): Promise<void> {
+    const { engine } = this.#member(id);
+    for await (const [key, value] of engine.entries({ from: Uint8Array.of(1), to: Uint8Array.of(2) }))
+      await engine.write([{ kind: 'put', key, value: value.with(5, (value[5] as number) ^ 64) }], {
+        sync: true,
+      });
+  }
+
   /** Changes the configuration of a node's next start. */
   configure(id: string, adjust: (config: Config) => Config): void {
     const member = this.#member(id);

@@ -45,13 +45,16 @@ export class FakeReplica implements ReplicaClient {
     digestOnly: boolean,
     timeoutMs: number,
     done: (response: ReplicaReadResponse) => void,
+    _placedBy?: number,
+    includeSyncing = false,
   ): void {
     this.calls.push(digestOnly ? 'digest' : 'read');
     const bytes = this.record === undefined ? undefined : encodeRecord(this.record, crc32);
     const response: ReplicaReadResponse = digestOnly
       ? { kind: 'digest', digest: digestOfBytes(bytes) }
       : { kind: 'record', bytes };
-    this.#response(this.reading, response, timeoutMs, done);
+    const manner = includeSyncing && this.reading === 'syncing' ? 'answer' : this.reading;
+    this.#response(manner, response, timeoutMs, done);
   }
 
   merge(

@@ -316,7 +316,10 @@ export interface ReadRecord {
   key: Uint8Array;
   /** Returns only the digest, without the record. */
   digestOnly: boolean;
-  /** True for anti-entropy, which may read from a store that is still syncing. Unset without regions. */
+  /**
+   * True if a store that is still syncing must respond, as it does for anti-entropy and for the restore of a corrupt record. Unset
+   * without regions.
+   */
   repair?: boolean | undefined;
 }
 

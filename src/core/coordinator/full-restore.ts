@@ -1,0 +1,27 @@
+/**
+ * Decides when stores that are still syncing may help to restore a corrupt record. Such a store may lack acknowledged writes, so it
+ * normally doesn't count. However, it may be unable to finish syncing until the record is restored. If every replica responds,
+ * waiting gains nothing, because the store could only learn records that the restore already merges.
+ */
+
+import type { NodeId } from '../identity.ts';
+import type { ResponseGroup } from './consistency-level.ts';
+import type { ReadCore } from './read-core.ts';
+
+/**
+ * Returns the responses that a restore needs if it also reads the syncing stores: `restoreFrom`, plus every intact replica. Returns
+ * `undefined` if the finished `read` didn't need those stores, or if any replica didn't respond to it.
+ */
+export function fullRestoreGroupsOf(
+  read: Pick<ReadCore, 'answered' | 'failures' | 'isCorrupt' | 'canRestore'>,
+  replicas: readonly NodeId[],
+  restoreFrom: readonly ResponseGroup[],
+): readonly ResponseGroup[] | undefined {
+  const corrupt = replicas.filter((node) => read.isCorrupt(node));
+  const intact = replicas.filter((node) => !read.isCorrupt(node));
+  const syncing = read.failures.filter(({ reason }) => reason === 'syncing').length;
+  if (syncing === 0 || read.answered + syncing < intact.length) return undefined;
+  if (corrupt.every((node) => read.canRestore(node, restoreFrom))) return undefined;
+  // A group applies only to the nodes in it, so each corrupt replica gets its own.
+  return [...restoreFrom, ...corrupt.map((node) => ({ nodes: [node, ...intact], responses: intact.length }))];
+}
