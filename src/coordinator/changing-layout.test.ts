@@ -61,6 +61,16 @@ test('an inspection reports the other replicas before its deadline if the newer 
   expect(cluster.env.clock.monotonicMs()).toBeLessThan(deadlineMs);
 });
 
+test('an inspection is not retried after a hung replica has used up its time', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  behind(cluster, 'a', () => cluster.adopt('abc'));
+  cluster.of('c').reading = 'silent';
+  await cluster.end(
+    cluster.coordinator.inspect(recordKey, bucket, cluster.env.clock.monotonicMs() + timeoutMs),
+  );
+  expect(cluster.of('b').calls).toEqual(['read']);
+});
+
 test('in the joint phase a write must meet its level in both the old and the new replicas', async () => {
   const cluster = new CoordinatedCluster('abc', { fallbacks: 'de' });
   cluster.adopt('abc', 'both', 'ade');

@@ -192,8 +192,9 @@ export class Coordinator implements Coordination {
     const leftMs = (): number => Math.max(1, deadlineMs - env.clock.monotonicMs());
     const key = { recordKey, placedBy: placed.layoutVersion };
     const views = await inspectKey(placed.homes.map(clientOf), key, leftMs());
-    if (!views.some(({ response }) => response.kind === 'unreachable' && response.why === 'wrong-layout'))
-      return views;
+    const reasons = views.map(({ response }) => (response.kind === 'unreachable' ? response.why : undefined));
+    // A replica that timed out has used up the time for a retry.
+    if (!reasons.includes('wrong-layout') || reasons.includes('timed-out')) return views;
     // Wait for only half of the remaining time, so that the caller still gets these views if the newer map doesn't arrive.
     const hasNewerMap = await lists.waitForNewerMap(placed, deadlineMs - leftMs() / 2);
     return hasNewerMap ? await this.inspect(recordKey, bucket, deadlineMs) : views;
