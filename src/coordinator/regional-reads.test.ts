@@ -250,11 +250,24 @@ test('a corrupt record is kept if a syncing store fails during the restore', asy
   expect(cluster.of('a').record).toBeUndefined();
 });
 
-test('a corrupt record is discarded if no other replica has the key, including the syncing stores', async () => {
+test.each(['syncing', 'answer'] as const)(
+  'a corrupt record is reported as lost if neither the syncing stores nor the other replicas have the key (%s)',
+  async (manner) => {
+    const cluster = withSyncingRegion();
+    cluster.of('x').reading = manner;
+    cluster.coordinator.repairLater(bucket, recordKey);
+    await repaired(cluster);
+    expect(cluster.givenUp).toBe(1);
+  },
+);
+
+test('a corrupt record is restored if only a syncing store has the key', async () => {
   const cluster = withSyncingRegion();
+  cluster.of('x').reading = 'answer';
+  store(cluster, 'y');
   cluster.coordinator.repairLater(bucket, recordKey);
   await repaired(cluster);
-  expect(cluster.givenUp).toBe(1);
+  expect(cluster.of('a').record).toEqual(record);
 });
 
 /** Runs a removal whose replica must catch up first. Returns what the replica then learned, and whom the catch-up called. */

@@ -1,7 +1,7 @@
 /**
  * Decides when stores that are still syncing may help to restore a corrupt record. Such a store may lack acknowledged writes, so it
  * normally doesn't count. However, it may be unable to finish syncing until the record is restored. If every replica responds,
- * waiting gains nothing, because the store could only learn records that the restore already merges.
+ * waiting gains nothing, because syncing would only copy records that the restore already merges.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -13,7 +13,7 @@ import type { ReadCore } from './read-core.ts';
  * `undefined` if the finished `read` didn't need those stores, or if any replica didn't respond to it.
  */
 export function fullRestoreGroupsOf(
-  read: Pick<ReadCore, 'answered' | 'failures' | 'isCorrupt' | 'canRestore'>,
+  read: Pick<ReadCore, 'answered' | 'merged' | 'failures' | 'isCorrupt' | 'canRestore'>,
   replicas: readonly NodeId[],
   restoreFrom: readonly ResponseGroup[],
 ): readonly ResponseGroup[] | undefined {
@@ -21,7 +21,9 @@ export function fullRestoreGroupsOf(
   const intact = replicas.filter((node) => !read.isCorrupt(node));
   const syncing = read.failures.filter(({ reason }) => reason === 'syncing').length;
   if (syncing === 0 || read.answered + syncing < intact.length) return undefined;
-  if (corrupt.every((node) => read.canRestore(node, restoreFrom))) return undefined;
-  // A group applies only to the nodes in it, so each corrupt replica gets its own.
+  // If no record was found, the corrupt one can be discarded only after every replica has reported that it has none.
+  if (read.merged !== undefined && corrupt.every((node) => read.canRestore(node, restoreFrom)))
+    return undefined;
+  // A group applies only to the nodes in it, so each corrupt replica gets its own group.
   return [...restoreFrom, ...corrupt.map((node) => ({ nodes: [node, ...intact], responses: intact.length }))];
 }

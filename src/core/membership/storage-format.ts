@@ -25,7 +25,7 @@ export const firstFormat = 1;
 
 /**
  * Returns the format that a cluster may write without negotiating it. `isLayoutAccepted` is false while other members still have to
- * accept this node's changed layout, which may be a mistake.
+ * accept this node's changed layout. Until they do, the layout may be a configuration error.
  */
 export function foundingFormatOf(map: ClusterMap, isLayoutAccepted: boolean): number {
   return map.number === 1 && hasRegions(map) && isLayoutAccepted ? regionsFormat : firstFormat;
