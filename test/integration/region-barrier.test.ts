@@ -201,9 +201,11 @@ test('the barrier names an unreachable member, and can skip it', async () => {
   expect(await holdersInUs(keyOf('skipping'))).toEqual(us);
 
   await cluster.stop(['eu2']);
-  const { err } = await kindred('us1', 'region wait us --without eu3');
+  const endpoint = `--endpoint ${cluster.addressOf('us1')}`;
+  const { err } = await kindred('us1', `region wait us --without eu3 ${endpoint}`);
   expect(err).toMatch(/eu2 is unreachable from .*, and can't be skipped/);
   expect(err).toContain('what to do: bring back eu2 and retry, or fail over');
+  expect(err).toContain(`kindred status ${endpoint}`);
   expect(err).not.toContain('--without');
   await cluster.start(['eu2', 'eu3']);
   await cluster.ready();

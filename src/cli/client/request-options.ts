@@ -242,7 +242,7 @@ export async function openClient(flags: ConnectionFlags, terminal: Terminal): Pr
   const timeoutMs = parseDurationMs(flags.timeout, '--timeout');
   if (timeoutMs > TIMEOUT_MS_MAX) {
     throw new UsageError(
-      `--timeout is "${flags.timeout}", but must be at most 1h; nodes also cap it at their timeouts.request_ms_max`,
+      `--timeout is "${flags.timeout}", but must be at most 1h; nodes also limit each request to their timeouts.request_ms_max`,
     );
   }
   const client = new ClusterClient(endpoints, { timeoutMs, ...settings });

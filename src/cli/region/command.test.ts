@@ -26,7 +26,7 @@ afterAll(() => server.forceShutdown());
 
 test.for([
   [ErrorReason.ERROR_REASON_REPLICA_FAILURE, /bring back eu2, ap1 .*region wait us --without eu3,eu2,ap1\n$/],
-  [ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS, /bring back eu2, ap1 .*shows the lag\n$/],
+  [ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS, /bring back eu2, ap1 .*lag, run kindred status\n$/],
 ] as const)('takes its advice from the error detail (reason %i)', async ([reason, advice]) => {
   detail = { reason, failures: ['eu2', 'ap1'].map((nodeId) => ({ nodeId, reason })) };
   const { code, err } = await runCommandLine(endpoint, ['region', 'wait', 'us', '--without', 'eu3']);

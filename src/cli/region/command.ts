@@ -132,7 +132,7 @@ function report(run: CommandRun<WaitFlags>, region: string, barrier: LongRunning
   const unreachable = ids.join(', ');
   if (reason === ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS) {
     run.note(
-      `  what to do: bring back ${unreachable} and retry, or fail over without the writes that only they have; "kindred status" shows the lag`,
+      `  what to do: bring back ${unreachable} and retry, or fail over to a region that is up, without the writes that only they have. To see the lag, run ${clusterCommand(run.flags, 'status')}`,
     );
   } else {
     const without = [...json.without, ...ids].join();
