@@ -193,7 +193,7 @@ export class Coordinator implements Coordination {
     const key = { recordKey, placedBy: placed.layoutVersion };
     const views = await inspectKey(placed.homes.map(clientOf), key, leftMs());
     const reasons = views.map(({ response }) => (response.kind === 'unreachable' ? response.why : undefined));
-    // A replica that timed out has used up the time for a retry.
+    // If a replica timed out, the deadline has passed and there is no time to retry.
     if (!reasons.includes('wrong-layout') || reasons.includes('timed-out')) return views;
     // Wait for only half of the remaining time, so that the caller still gets these views if the newer map doesn't arrive.
     const hasNewerMap = await lists.waitForNewerMap(placed, deadlineMs - leftMs() / 2);

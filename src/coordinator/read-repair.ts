@@ -150,6 +150,7 @@ export class ReadRepair {
     const isCorrupt = result.core.failures.some(({ reason }) => reason === 'record-damaged');
     if (isCorrupt && isLocal) return await this.#repair(key, false);
     if (isCorrupt) result = await this.#read({ ...options, restoreFrom });
+    // Syncing stores never count toward a quorum, so check the quorum before a read that includes them.
     const hasQuorum = result.core.hasResponses(quorum) && result.core.holdsMerge(self);
     const fullGroups = isCorrupt ? fullRestoreGroupsOf(result.core, replicas, restoreFrom) : undefined;
     if (fullGroups !== undefined) {

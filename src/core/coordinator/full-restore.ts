@@ -24,6 +24,6 @@ export function fullRestoreGroupsOf(
   // If no record was found, the corrupt one can be discarded only after every replica has reported that it has none.
   if (read.merged !== undefined && corrupt.every((node) => read.canRestore(node, restoreFrom)))
     return undefined;
-  // A group applies only to the nodes in it, so each corrupt replica gets its own group.
+  // `canRestore` checks only the groups that contain the corrupt replica, so each added group must include that replica.
   return [...restoreFrom, ...corrupt.map((node) => ({ nodes: [node, ...intact], responses: intact.length }))];
 }
