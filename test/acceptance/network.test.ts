@@ -50,7 +50,7 @@ async function overSockets(
   closeSockets: () => void = () => {},
 ): Promise<NetworkHarness> {
   const env = systemEnv();
-  const network = new GrpcNetwork({ env, sockets }, { closeGraceMs: 200 });
+  const network = new GrpcNetwork({ env, sockets }, { closeGraceMs: 10_000 });
   const proxies: Proxy[] = [];
   return {
     env,
@@ -69,8 +69,9 @@ async function overSockets(
       }
     },
     async close() {
-      await network.close();
+      // Close the proxies first, so that the network doesn't wait out the grace period for stalled streams.
       await Promise.all(proxies.map((proxy) => proxy.close()));
+      await network.close();
       closeSockets();
     },
   };
