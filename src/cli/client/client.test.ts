@@ -1,18 +1,34 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http2';
+import type { AddressInfo } from 'node:net';
 import { Status as Code, ServerError } from 'nice-grpc';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
 import { failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import { ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
 
 const { node, run } = useScriptedNode();
 
 test('sends the deadline to the server, and reports a read that exceeds it as failed', async () => {
-  node.hangs = true;
-  const result = await run(['get', 'k', '--timeout', '200ms', '--json']);
+  const deadlines: unknown[] = [];
+  const server = createServer().on('stream', (stream, headers) => {
+    deadlines.push(headers['grpc-timeout']);
+    stream.resume().respond({ 'grpc-status': '4', 'grpc-message': 'Deadline exceeded' }, { endStream: true });
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const fallback = vi.spyOn(AbortSignal, 'timeout');
+  onTestFinished(() => {
+    fallback.mockRestore();
+    server.close();
+  });
+  const endpoint = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const result = await run(['get', 'k', '-e', endpoint, '--timeout', '45s', '--json']);
+  expect(deadlines).toEqual(['45000m']);
   expect(result.code).toBe(1);
-  // The client's own "no response within" message is only for servers that stay silent past the deadline.
   expect(result.json()).toMatchObject({
     error: { code: 'DEADLINE_EXCEEDED', outcome: 'not-a-write', message: 'Deadline exceeded' },
   });
+  // The client's own "no response within" message is only for servers that stay silent past the deadline.
+  expect(fallback.mock.lastCall?.[0]).toBeGreaterThan(45_000);
 });
 
 test('reads and writes skip an unreachable endpoint', async () => {

@@ -17,6 +17,7 @@ import { CallError, NodeConnection } from './node-connection.ts';
 
 const cleanups: (() => unknown)[] = [];
 afterEach(async () => {
+  vi.useRealTimers();
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
   vi.unstubAllEnvs();
 });
@@ -154,20 +155,17 @@ test('a stream on which the server falls silent fails, and the next call connect
     stream.respond({ 'content-type': 'application/grpc+proto' });
     stream.write(frameMessage(hello));
   });
-  const messages: Uint8Array[] = [];
-  const follow = async (): Promise<void> => {
-    const ends = { stop: new AbortController().signal, silentMsMax: 50 };
-    for await (const message of connection.stream('/s/m', Readable.from([hello]), ends))
-      messages.push(message);
-  };
-  const silent = { code: 'UNAVAILABLE', message: 'the server sent nothing for 50 ms' };
-  expect(await failureOf(follow())).toMatchObject(silent);
-  expect(messages).toEqual([hello]);
-  const sessionsAfterAnother = async (): Promise<number> => {
-    await failureOf(follow());
-    return sessions.size;
-  };
-  await expect.poll(sessionsAfterAnother).toBe(2);
+  const stop = new AbortController().signal;
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  const messages = connection.stream('/s/m', Readable.from([hello]), { stop, silentMsMax: 50 });
+  expect((await messages.next()).value).toEqual(hello);
+  const failure = failureOf(messages.next());
+  await vi.advanceTimersByTimeAsync(50);
+  vi.useRealTimers();
+  expect(await failure).toMatchObject({ code: 'UNAVAILABLE', message: 'the server sent nothing for 50 ms' });
+  const another = () => connection.stream('/s/m', Readable.from([hello]), { stop }).next();
+  await expect.poll(another).toMatchObject({ value: hello });
+  expect(sessions.size).toBe(2);
 });
 
 test('a request counts as not sent if the server accepts the connection but stays silent', async () => {
