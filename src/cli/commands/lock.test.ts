@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Status as Code, ServerError } from 'nice-grpc';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import {
   bytes,
   CONTEXT,
@@ -16,8 +16,15 @@ import { ErrorReason, WriteOutcome, WriteReport } from '../../gen/kindred/v1/typ
 const { node, run } = useScriptedNode();
 const program = (source: string): readonly string[] => ['--', process.execPath, '--eval', source];
 const taken = () => ({ applied: true, revision: 7 });
-/** Runs until it is stopped. */
-const endless = program('setInterval(() => {}, 1000)');
+/** Runs until it is stopped. Unlike Node.js, `sleep` needs no CPU time to die of SIGTERM, so a later SIGKILL can't overtake it. */
+const endless = ['--', 'sleep', '1000'];
+
+/** Returns the path of a file that doesn't exist yet, and removes the file after the test. */
+function temporaryFile(): string {
+  const folder = mkdtempSync(join(tmpdir(), 'kindred-lock-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  return join(folder, 'file');
+}
 
 test('the command receives the fencing token, and its exit code is propagated', async () => {
   node.responses.put = taken;
@@ -43,7 +50,7 @@ test('acquires and renews the lock with the same access token', async () => {
   // A replayed response may be old, so the lock is renewed immediately.
   node.responses.put = () => ({ ...taken(), report: WriteReport.create({ replayed: true }) });
   node.responses.touch = () => ({ applied: true });
-  await run(['lock', 'reports', '--token', 'kindred_secret', ...program('')]);
+  await run(['lock', 'reports', '--ttl', '10m', '--token', 'kindred_secret', ...program('')]);
   expect(node.asked.tokens).toEqual(['Bearer kindred_secret', 'Bearer kindred_secret']);
 });
 
@@ -58,13 +65,15 @@ test('uses shell exit codes for a command that is killed or cannot run', async (
 
 test('waits for the lock, and names the holder on timeout', async () => {
   node.responses.put = () => ({ applied: false, revision: 7, current: found('web-3 4711') as never });
+  const begunMs = performance.now();
   const late = await run(['lock', 'reports', '--wait', '500ms', ...program('')]);
   expect(late.code).toBe(1);
   expect(late.err).toContain('the lock reports is held by web-3 4711');
-  expect(node.asked.puts.length).toBeGreaterThan(1);
+  expect(performance.now() - begunMs).toBeGreaterThanOrEqual(500);
   node.reset();
   node.responses.put = () => (node.asked.puts.length < 3 ? { applied: false } : taken());
-  expect((await run(['lock', 'reports', ...program('')])).code).toBe(0);
+  expect((await run(['lock', 'reports', '--wait', '1m', ...program('')])).code).toBe(0);
+  expect(node.asked.puts).toHaveLength(3);
 });
 
 test('tells a user at a terminal once who holds the lock', async () => {
@@ -95,13 +104,14 @@ test('the command is stopped when the lock is lost', async () => {
 
 test('renews a lease whose TTL is not a multiple of ten milliseconds', async () => {
   node.responses.put = taken;
-  node.responses.touch = () => ({ applied: true });
-  expect(await run(['lock', 'a', '--ttl', '5234ms', ...program('setTimeout(() => {}, 2000)')])).toMatchObject(
-    {
-      code: 0,
-      err: '',
-    },
-  );
+  const file = temporaryFile();
+  node.responses.touch = () => {
+    writeFileSync(file, '');
+    return { applied: true };
+  };
+  const untilRenewed = `setInterval(() => require('fs').existsSync(${JSON.stringify(file)}) && process.exit(), 10)`;
+  const result = await run(['lock', 'a', '--ttl', '8234ms', ...program(untilRenewed)]);
+  expect(result).toMatchObject({ code: 0, err: '' });
   expect(node.asked.touches.length).toBeGreaterThan(0);
 });
 
@@ -113,14 +123,12 @@ test('a lease that is longer than any timer is not lost', async () => {
 
 test('losing the lock also kills child processes that ignore SIGTERM', async () => {
   node.responses.put = taken;
-  const folder = mkdtempSync(join(tmpdir(), 'kindred-lock-'));
-  const file = join(folder, 'pid');
+  const file = temporaryFile();
   node.responses.touch = () => ({ applied: !existsSync(file) });
   const stubborn = `process.on('SIGTERM', () => {}); require('fs').writeFileSync(${JSON.stringify(file)}, String(process.pid)); setInterval(() => {}, 1000)`;
   const starts = `require('child_process').spawn(process.execPath, ['--eval', ${JSON.stringify(stubborn)}]); setInterval(() => {}, 1000)`;
-  await run(['lock', 'reports', '--ttl', '2s', ...program(starts)]);
+  await run(['lock', 'reports', '--ttl', '8s', ...program(starts)]);
   const pid = Number(readFileSync(file, 'utf8'));
-  rmSync(folder, { recursive: true });
   // The process may remain as a zombie until process 1 reaps it.
   const state = () => spawnSync('ps', ['-o', 'state=', '-p', String(pid)], { encoding: 'utf8' }).stdout;
   await expect.poll(state).toMatch(/^(Z|$)/);
@@ -132,10 +140,11 @@ test('stops the command before the lease expires if no node renews it', async ()
     throw new ServerError(Code.UNAVAILABLE, 'this node cannot');
   };
   const begunMs = performance.now();
-  const { code } = await run(['lock', 'reports', '--ttl', '4s', ...endless]);
+  // Renewals are attempted from 30% to 80% of the TTL, which is long enough to outlast a stall of this process.
+  const { code } = await run(['lock', 'reports', '--ttl', '8s', ...endless]);
   expect(code).toBe(143);
   expect(node.asked.touches.length).toBeGreaterThan(1);
-  expect(performance.now() - begunMs).toBeGreaterThan(3000);
+  expect(performance.now() - begunMs).toBeGreaterThan(6000);
 });
 
 test('fails if the command succeeds after the lock was lost', async () => {
