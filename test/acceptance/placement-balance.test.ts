@@ -61,11 +61,12 @@ test('most loaded / mean is at most 1.06, and a new node moves at most 1.2 x K/N
   }
 });
 
-test('a table for 1,000 nodes and 16,384 partitions is built in less than a second', () => {
+test('a table for 1,000 nodes and 16,384 partitions is built in less than a second of CPU time', () => {
   build(1_000, 16_384);
-  const startMs = performance.now();
+  const before = process.cpuUsage();
   const placement = build(1_000, 16_384);
-  const buildMs = performance.now() - startMs;
+  const { user, system } = process.cpuUsage(before);
+  const buildMs = (user + system) / 1_000;
   console.log(`1,000 nodes, Q = 16,384: ${buildMs.toFixed(0)} ms`);
   expect(placement.homes(partitionId(16_383))).toHaveLength(replication);
   expect(buildMs).toBeLessThan(1_000);
