@@ -5,6 +5,7 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import { ChannelCredentials } from '@grpc/grpc-js';
 import { afterEach, beforeAll, expect, test } from 'vitest';
+import { withLateTimers } from '../../test/support/fakes/late-timers.ts';
 import {
   type ClientPort,
   type ClientPortOptions,
@@ -167,7 +168,8 @@ test('enforces the TLS version and protocol, and no session outlives its certifi
 });
 
 test('incomplete handshakes are limited, time out, and do not block other clients', async () => {
-  const port = await start({ handshakesMax: 4, handshakeMsMax: 300 });
+  const { env, late } = withLateTimers();
+  const port = await start({ handshakesMax: 4, handshakeMsMax: 1_000 }, { env });
   const idle = await Promise.all(
     Array.from({ length: 12 }, async (): Promise<Socket> => {
       const socket = connectTcp(port.server.port, '127.0.0.1');
@@ -181,6 +183,7 @@ test('incomplete handshakes are limited, time out, and do not block other client
   );
   await works(client(port));
   await expect.poll(() => port.refused.filter((reason) => reason === 'too-many').length).toBeGreaterThan(7);
+  late.advance(1_000);
   await expect.poll(() => port.gate.handshakes).toBe(0);
   expect(port.refused).toContain('too-slow');
   await expect.poll(() => idle.every((socket) => socket.closed)).toBe(true);
@@ -188,7 +191,8 @@ test('incomplete handshakes are limited, time out, and do not block other client
 });
 
 test('rejected connections are limited, time out, and do not block other clients', async () => {
-  const port = await start({ certificates: 'required', handshakesMax: 4, handshakeMsMax: 500 });
+  const { env, late } = withLateTimers();
+  const port = await start({ certificates: 'required', handshakesMax: 4, handshakeMsMax: 1_000 }, { env });
   const strangers: Clients[] = [];
   for (let count = 0; count < 6; count++) {
     const stranger = count % 2 === 0 ? client(port) : clientsOf(port.address);
@@ -198,6 +202,7 @@ test('rejected connections are limited, time out, and do not block other clients
     expect(port.server.connections).toBeLessThanOrEqual(4);
   }
   await works(client(port, alice));
+  late.advance(1_000);
   await expect.poll(() => port.server.connections).toBe(1);
   // A second call gets the same error.
   expect(await rejection(strangers[0] as Clients)).toMatch(/requires a client certificate/);

@@ -27,7 +27,7 @@ export async function startSecureClientPort(
 ): Promise<SecureClientPort> {
   const credentials = new TestCredentials();
   credentials.write(own ?? (await authority.issue('node', 'n1')), authority.certificate);
-  const env = systemEnv();
+  const env = options.env ?? systemEnv();
   const lines: string[] = [];
   const log = createLogger(
     { level: 'warn', format: 'json' },
