@@ -1,9 +1,11 @@
 /** Tests closing connections that are idle, too old or unresponsive, and graceful shutdown by either side. */
 
 import { afterEach, expect, test } from 'vitest';
+import { withManualClock } from '../../test/support/fakes/manual-clock.ts';
 import { bytes, ConnectionServer, open, response } from '../../test/support/grpc/connection-server.ts';
 import { frameTypes } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
+import { systemEnv } from '../env/system-env.ts';
 import type { Connection } from './connection.ts';
 import { errorCodes, windowMax } from './frame.ts';
 
@@ -11,12 +13,27 @@ const server = new ConnectionServer();
 
 afterEach(() => server.stop());
 
+/** Returns the pings that the client received. Acknowledgments have the flag 1, and requests have none. */
+function pings(client: RawHttp2Client, flags: number): Buffer[] {
+  return client.of(frameTypes.ping).flatMap((ping) => (ping.flags === flags ? [ping.payload] : []));
+}
+
+/** Waits until the server has read everything that the client has sent. */
+async function roundTrip(client: RawHttp2Client): Promise<void> {
+  const before = pings(client, 1).length;
+  client.send(frameTypes.ping, 0, 0, Buffer.alloc(8));
+  await expect.poll(() => pings(client, 1).length).toBe(before + 1);
+}
+
 test('closes an idle connection gracefully, but not while a stream is open', async () => {
-  await server.start({ idleMs: 100 });
+  const { env, time } = withManualClock(systemEnv());
+  await server.start({ idleMs: 100 }, env);
   const client = new RawHttp2Client(server.port);
   open(client, 1);
   const one = await server.request(0);
   const quiet = new RawHttp2Client(server.port);
+  await roundTrip(quiet);
+  time.advance(100);
   const respondsToPings = setInterval(() => {
     for (const { payload, flags } of quiet.of(frameTypes.ping).splice(0)) {
       if (flags === 0) quiet.send(frameTypes.ping, 1, 0, payload);
@@ -27,6 +44,8 @@ test('closes an idle connection gracefully, but not while a stream is open', asy
   expect(quiet.goawayCodes.slice(0, 2)).toEqual([errorCodes.none, errorCodes.none]);
   expect(client.goawayCodes).toEqual([]);
   response(one, bytes(5));
+  await roundTrip(client);
+  time.advance(100);
   await expect.poll(() => client.goawayCodes.length).toBe(1);
 });
 
@@ -81,28 +100,34 @@ test('after a client GOAWAY, open streams finish and the last stream ID never in
 });
 
 test('forcibly closes an old connection whose streams do not finish', async () => {
-  await server.start({ ageMs: 100, ageGraceMs: 200 });
+  const { env, time } = withManualClock(systemEnv());
+  await server.start({ ageMs: 100, ageGraceMs: 200 }, env);
   const client = new RawHttp2Client(server.port);
   open(client, 1);
   const one = await server.request(0);
+  // The maximum age has up to 10% of jitter.
+  time.advance(110);
   await expect.poll(() => client.goawayCodes.length).toBeGreaterThan(0);
+  time.advance(200);
   await expect.poll(() => client.closed).toBe(true);
   expect(one.over).toBe(errorCodes.cancel);
 });
 
 test('disconnects a client that ignores pings, and keeps one that responds', async () => {
-  await server.start({ keepaliveMs: 50, keepaliveTimeoutMs: 300 });
+  const { env, time } = withManualClock(systemEnv());
+  await server.start({ keepaliveMs: 50, keepaliveTimeoutMs: 300 }, env);
   const client = new RawHttp2Client(server.port);
   const dead = new RawHttp2Client(server.port);
-  let responded = 0;
-  client.socket.on('data', () => {
-    for (const { payload, flags } of client.of(frameTypes.ping).slice(responded)) {
-      responded++;
-      if (flags === 0) client.send(frameTypes.ping, 1, 0, payload);
-    }
-  });
+  await Promise.all([roundTrip(client), roundTrip(dead)]);
+  time.advance(50);
+  for (let count = 1; count <= 3; count++) {
+    await expect.poll(() => pings(client, 0).length).toBe(count);
+    client.send(frameTypes.ping, 1, 0, pings(client, 0).at(-1) as Buffer);
+    await roundTrip(client);
+    time.advance(300);
+  }
   await expect.poll(() => dead.closed).toBe(true);
-  await expect.poll(() => responded).toBeGreaterThan(2);
+  await roundTrip(client);
   expect(client.closed).toBe(false);
 });
 

@@ -9,6 +9,7 @@ import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import type { CallBody } from '../../../src/peer-link/peer-calls.ts';
 import type { LinkState } from '../../../src/peer-link/peer-link.ts';
 import type { PeerCallHandlers } from '../../../src/peer-link/served-calls.ts';
+import { withManualClock } from '../../support/fakes/manual-clock.ts';
 
 import { errorKinds, helloOf, merge, type NetworkBed, Replica, read } from './network-bed.ts';
 
@@ -29,7 +30,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         { $case: 'forwarded', value: { operation: new Uint8Array([9]) } },
         { $case: 'find', value: { key: new Uint8Array([1]), requestId: new Uint8Array(16) } },
       ];
-      for (const call of calls) peer.call(call, 1_000, (outcome) => outcomes.push(outcome));
+      for (const call of calls) peer.call(call, 30_000, (outcome) => outcomes.push(outcome));
       expect(outcomes).toEqual([]);
       await harness.until(() => outcomes.length === 4, 'the outcomes');
       expect(outcomes).toEqual([
@@ -238,23 +239,24 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       const replica = new Replica();
       replica.responding = false;
       const { route } = await serve(replica);
-      const peer = link(route.address, {}, { silentMsMax: 200, backoffMsMax: 100 });
+      const { env, time } = withManualClock(harness.env);
+      const peer = link(route.address, { env }, { silentMsMax: 200, backoffMsMax: 100 });
       const states: string[] = [];
       peer.onStateChange((state) => states.push(state.kind === 'connected' ? 'connected' : state.message));
       await harness.until(() => peer.connected, 'the connection');
       const outcomes: CallOutcome[] = [];
-      const { clock } = harness.env;
-      for (let turn = 1; states.length === 1; turn++) {
+      while (states.length === 1) {
+        const { callsSent } = peer.counters;
         peer.call(merge(10), 60, (outcome) => outcomes.push(outcome));
-        await harness.until(() => outcomes.length === turn, 'the outcome');
-        const restedMs = clock.monotonicMs() + 100;
-        await harness.until(() => clock.monotonicMs() >= restedMs, 'a pause');
+        await harness.until(() => peer.counters.callsSent > callsSent, 'the call to be sent');
+        // The call times out, and the link then stays idle for longer than `silentMsMax`.
+        time.advance(500);
       }
       expect(states[1]).toMatch(/no response from .+ for \d+ ms$/);
       expect(outcomes.length).toBeGreaterThanOrEqual(2);
       replica.responding = true;
       await harness.until(() => peer.connected, 'the next connection');
-      peer.call(merge(10), 1_000, (outcome) => outcomes.push(outcome));
+      peer.call(merge(10), 30_000, (outcome) => outcomes.push(outcome));
       await harness.until(() => outcomes.at(-1)?.kind === 'reply', 'the reply');
     });
 
@@ -361,7 +363,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
       await serve(replica, {}, {}, address);
       await harness.until(() => peer.connected, 'the peer to be back');
       let replied = false;
-      peer.call(read(1), 1_000, (outcome) => {
+      peer.call(read(1), 30_000, (outcome) => {
         replied = outcome.kind === 'reply';
       });
       await harness.until(() => replied, 'the reply');

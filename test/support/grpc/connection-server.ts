@@ -40,7 +40,7 @@ export class ConnectionServer {
     return { ...env, clock: { ...env.clock, monotonicMs } };
   }
 
-  async start(options: Partial<ConnectionOptions> = {}): Promise<void> {
+  async start(options: Partial<ConnectionOptions> = {}, env: Env = this.#env): Promise<void> {
     this.served = [];
     this.sockets = [];
     this.connections = [];
@@ -48,14 +48,19 @@ export class ConnectionServer {
     const server = createServer({ noDelay: true }, (socket) => {
       socket.on('error', () => socket.destroy());
       this.sockets.push(socket);
-      this.connections.push(this.#connection(socket, uploads, options));
+      this.connections.push(this.#connection(env, socket, uploads, options));
     });
     this.#server = server;
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
     this.port = (server.address() as AddressInfo).port;
   }
 
-  #connection(socket: Socket, uploads: UploadBudget, options: Partial<ConnectionOptions>): Connection {
+  #connection(
+    env: Env,
+    socket: Socket,
+    uploads: UploadBudget,
+    options: Partial<ConnectionOptions>,
+  ): Connection {
     const serve = (stream: Http2Stream, { path }: { readonly path: string }): void => {
       const one: Served = { stream, path, bytes: 0, halfClosed: false, over: undefined };
       this.served.push(one);
@@ -72,7 +77,7 @@ export class ConnectionServer {
       };
     };
     return new ServerConnection(
-      { env: this.#env, socket, uploads, serve },
+      { env, socket, uploads, serve },
       {
         streamsMax: 100,
         idleMs: hourMs,
