@@ -7,8 +7,7 @@ import { prepareLoad } from './load-generator.ts';
 
 test('a server stall shows up in the latency of every operation scheduled during it', async () => {
   // The server responds immediately, except during one 400 ms stall.
-  const fromMs = epochMs() + 300;
-  const stall = { fromMs: fromMs + 200, untilMs: fromMs + 600 };
+  let stall = { fromMs: 0, untilMs: 0 };
   const server = createServer();
   server.on('stream', (stream) => {
     stream.resume();
@@ -28,6 +27,8 @@ test('a server stall shows up in the latency of every operation scheduled during
     connections: 1,
     arrivals: { kind: 'open', perSecond: 500, whenFull: 'wait' },
   });
+  const fromMs = epochMs() + 300;
+  stall = { fromMs: fromMs + 200, untilMs: fromMs + 600 };
   const { operations, failures, p50Ms, p99Ms, p90Ms } = await run({ fromMs, untilMs: fromMs + 1_000 });
   server.close();
   expect(failures).toBe(0);
