@@ -36,10 +36,13 @@ async function stillWorks(): Promise<void> {
   expect((await clients.keyValue.get({ key })).state).toBe(1);
 }
 
+/** Has real timers, but a clock that stays at zero, so that a slow machine doesn't use up any of a call's budget. */
+const frozen = { ...systemEnv(), clock: { ...systemEnv().clock, monotonicMs: () => 0 } };
+
 /** Makes reads wait until their deadline and then fail, as the coordinator does. */
 function responseAtTheDeadline(): number[] {
   const waits: number[] = [];
-  const { timers, clock } = systemEnv();
+  const { timers, clock } = frozen;
   port.coordination.before = (operation) =>
     new Promise<void>((_, reject) => {
       const waitMs = operation.deadlineMs - clock.monotonicMs();
@@ -58,7 +61,7 @@ function responseAtTheDeadline(): number[] {
 }
 
 test('the server times out before the client, so that the error detail arrives', async () => {
-  await start();
+  await start({ env: frozen });
   responseAtTheDeadline();
   const failure = await failureOf((options) =>
     clients.keyValue.put({ key, value }, { ...options, metadata: Metadata({ 'grpc-timeout': '300m' }) }),
@@ -70,16 +73,14 @@ test('the server times out before the client, so that the error detail arrives',
 });
 
 test('applies a default deadline and caps long ones', async () => {
-  await start({ requestMs: 300, requestMsMax: 600 });
+  await start({ env: frozen, requestMs: 300, requestMsMax: 600 });
   const waits = responseAtTheDeadline();
   const failure = await failureOf((options) => clients.keyValue.get({ key }, options));
   expect(failure).toMatchObject({ code: 4, detail: { reason: 2 } });
   const long = await rawCall(port.address, { 'grpc-timeout': '100S' }, grpcMessage(getRequest));
   expect(long.grpcStatus).toBe('4');
-  expect(waits[0]).toBeGreaterThan(200);
-  expect(waits[0]).toBeLessThanOrEqual(285);
-  expect(waits[1]).toBeGreaterThan(500);
-  expect(waits[1]).toBeLessThanOrEqual(570);
+  // The server reserves 20 ms or 5% for the response, whichever is greater.
+  expect(waits).toEqual([280, 570]);
 });
 
 test.each(['', 'abc', '-1S', '99999999999S', '1', '1 S', '2147484S', '9999999M', '99999999H', '0n', '1.5S'])(

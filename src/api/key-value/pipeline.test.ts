@@ -14,11 +14,14 @@ let port: ClientPort;
 let clients: Clients;
 /** How far the node's monotonic clock is ahead of real time. */
 let skippedMs = 0;
+/** If set, the node's monotonic clock stays at this time. */
+let frozenMs: number | undefined;
 
 beforeEach(async () => {
   skippedMs = 0;
+  frozenMs = undefined;
   const system = systemEnv();
-  const clock = { ...system.clock, monotonicMs: () => system.clock.monotonicMs() + skippedMs };
+  const clock = { ...system.clock, monotonicMs: () => frozenMs ?? system.clock.monotonicMs() + skippedMs };
   const env = { ...system, clock };
   port = await startClientPort({ env, pipelineOperationsMax: 100, requestsInFlightMax: 150 });
   clients = clientsOf(port.address);
@@ -210,9 +213,11 @@ test('an ID can be reused only after its operation completes', async () => {
 });
 
 test('each operation has its own timeout', async () => {
+  const nowMs = Math.ceil(performance.now());
+  frozenMs = nowMs;
   const deadlines: number[] = [];
   port.coordination.before = (operation) => {
-    deadlines.push(operation.deadlineMs - performance.now());
+    deadlines.push(operation.deadlineMs - nowMs);
   };
   const feed = new Feed();
   const responses = collect(feed);
@@ -226,11 +231,8 @@ test('each operation has its own timeout', async () => {
   });
   feed.end();
   await responses.done;
-  // Each timeout is reduced by 5% for the response, and slightly by the request latency.
-  for (const [i, asked] of [1000, 10_000, 5000].entries()) {
-    expect(deadlines[i]).toBeGreaterThan(asked * 0.85);
-    expect(deadlines[i]).toBeLessThanOrEqual(asked * 0.95);
-  }
+  // Each timeout is reduced by 5% for the response.
+  expect(deadlines).toEqual([950, 9500, 4750]);
   expect(responses.results.find(({ id }) => id === 3)?.status).toMatchObject({
     code: 3,
     detail: { field: 'timeout' },
@@ -431,7 +433,7 @@ test('a draining node finishes accepted operations, rejects the rest, and ends t
   });
   feed.push({ operations: Array.from({ length: 120 }, (_, i) => put(i)) });
   await expect.poll(() => waiting.length).toBe(100);
-  const drained = port.server.drain(2000);
+  const drained = port.server.drain(30_000);
   await expect.poll(() => results.length).toBe(20);
   expect(results[0]?.status).toMatchObject({ code: 14, detail: { reason: 23, writeOutcome: 1 } });
   for (const resume of waiting.splice(0)) resume();
