@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { partitionId, replicaId } from '../core/identity.ts';
@@ -159,7 +159,7 @@ test('limits concurrent reads, and skips a request whose deadline has passed', a
   const responses = Array.from({ length: 6 }, (_, at) =>
     scanPartition(call, { ...context, deadlineMs: at === 4 ? 1_000 : 9_000 }),
   );
-  await vi.waitFor(() => expect(grants).toHaveLength(4));
+  await expect.poll(() => grants).toHaveLength(4);
   expect(begun).toBe(4);
   env.stall(1_000);
   grants[0]?.();
@@ -167,7 +167,7 @@ test('limits concurrent reads, and skips a request whose deadline has passed', a
     $case: 'error',
     value: { kind: ReplicaError_Kind.KIND_EXPIRED },
   });
-  await vi.waitFor(() => expect(grants).toHaveLength(5));
+  await expect.poll(() => grants).toHaveLength(5);
   expect(begun).toBe(5);
   for (const grant of grants) grant();
   expect(await responses[5]).toMatchObject({ $case: 'scannedPartition' });

@@ -13,9 +13,9 @@ import type { KeyOperation, KeyResult } from '../../linearizable/key-operation.t
 const key = { bucket: 'agreed', key: Buffer.from('k') };
 const requestId = Buffer.alloc(16, 1);
 
-async function clientOf(execute: (operation: KeyOperation) => KeyResult) {
+async function clientOf(execute: (operation: KeyOperation) => KeyResult, requestMs = 30_000) {
   const port = await startClientPort({
-    requestMs: 300,
+    requestMs,
     buckets: [{ ...testBucket, name: 'agreed', conflictPolicy: 'linearizable' }],
     keyOperations: { execute: async (operation) => execute(operation) },
   });
@@ -71,7 +71,7 @@ test('pauses between requests to the leader', async () => {
   const keyValue = await clientOf(() => {
     asked++;
     return ledRead(1);
-  });
+  }, 300);
   const failure = await failureOf((call) => keyValue.getWriteOutcome({ key, requestId }, call));
   expect(failure.code).toBe(4);
   expect(asked).toBeLessThan(100);

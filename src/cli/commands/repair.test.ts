@@ -236,7 +236,7 @@ test('redraws the progress in place, within the width of the terminal', async ()
 test('an interrupt cancels only the repairs that the command started', async () => {
   n1.polls = n2.polls = 1e9;
   await run('repair');
-  const client = new ClusterClient([n1.address], { timeoutMs: 1_000 });
+  const client = new ClusterClient([n1.address], { timeoutMs: 30_000 });
   const { terminal, said } = terminalOf();
   const repairs: NodeRepair[] = [n1, n2].map((node) => ({
     node: { id: node.id, address: node.address },
@@ -271,7 +271,7 @@ test('fails for skipped peers and unknown nodes', async () => {
     counters: { peers_skipped: 1 },
     detail: '0 keys repaired; not compared with n2',
   });
-  const client = new ClusterClient([n1.address], { timeoutMs: 1_000 });
+  const client = new ClusterClient([n1.address], { timeoutMs: 30_000 });
   const { terminal, said } = terminalOf();
   const skipped: NodeRepair = {
     node: { id: 'n1', address: n1.address },

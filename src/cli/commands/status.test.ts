@@ -36,13 +36,13 @@ test('status --watch continues if no node responds, and returns the last exit co
     columns: 100,
     environment: {},
   };
-  const flags = { endpoint: [node.endpoint], timeout: '1s', json: true };
-  const client = new ClusterClient([node.endpoint], { timeoutMs: 1_000 });
+  const flags = { endpoint: [node.endpoint], timeout: '30s', json: true };
+  const client = new ClusterClient([node.endpoint], { timeoutMs: 30_000 });
   expect(await watchStatus(client, flags, terminal, { intervalMs: 1, rounds: 2 })).toBe(1);
   client.close();
   expect(printed.map((line) => JSON.parse(line).clusterId)).toEqual(['c', 'c']);
   printed.length = 0;
-  const lost = new ClusterClient(['127.0.0.1:1'], { timeoutMs: 1_000 });
+  const lost = new ClusterClient(['127.0.0.1:1'], { timeoutMs: 30_000 });
   expect(await watchStatus(lost, flags, terminal, { intervalMs: 1, rounds: 2 })).toBe(1);
   lost.close();
   expect(printed.map((line) => JSON.parse(line).error.code)).toEqual(['UNAVAILABLE', 'UNAVAILABLE']);

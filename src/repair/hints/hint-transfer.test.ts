@@ -1,4 +1,4 @@
-import { expect, test, vi } from 'vitest';
+import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { HintReports, hintLayout } from '../../../test/support/services/hint-layout.ts';
 import { startReplay, Target } from '../../../test/support/services/hint-replaying.ts';
@@ -107,7 +107,7 @@ test('hints that arrive during the wait block the change only if the node is lea
     const { store, layout, left } = await start(isLeaving);
     expect(await left()).toBeUndefined();
     const beganMicros = systemEnv().clock.wallMicros();
-    await vi.waitUntil(() => systemEnv().clock.wallMicros() > beganMicros);
+    await expect.poll(() => systemEnv().clock.wallMicros()).toBeGreaterThan(beganMicros);
     await store.write('due', 'v');
     expect(await left()).toBe(expected);
     layout.adopt();
