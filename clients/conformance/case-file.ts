@@ -69,6 +69,8 @@ export interface ScriptStep {
 /** Checks the requests that the scripted node has received since its script was set. */
 export interface ReceivedStep {
   readonly received: Json;
+  /** Waits until the requests match. */
+  readonly until?: true | undefined;
 }
 
 /** Looks up where keys are stored. The result has `ok.homes` (each key's replica node IDs), `ok.tokens` and `ok.topologyEpoch`. */
@@ -201,7 +203,7 @@ const step: z.ZodType<Step> = z.union([
     afterBytes: z.number().int().positive().optional(),
   }),
   z.strictObject({ script: z.array(reply) }),
-  z.strictObject({ received: json }),
+  z.strictObject({ received: json, until: z.literal(true).optional() }),
   z.strictObject({ locate: json, save: z.record(z.string(), z.string()) }),
   z.strictObject({
     contend: z.string(),

@@ -7,6 +7,7 @@ import {
   type ContendStep,
   type LocateStep,
   type OperationStep,
+  type ReceivedStep,
 } from './case-file.ts';
 import { contend, contentionProblem } from './contention.ts';
 import { differences } from './matching.ts';
@@ -45,9 +46,7 @@ export class ClientRun {
   /** Runs a step, and returns a description of the failure, if any. */
   async step(step: ClientStep): Promise<string | undefined> {
     if ('op' in step) return await this.#operation(step);
-    if ('received' in step) {
-      return differences(this.#variables.fill(step.received), this.#bed.scripted.received, 'received')[0];
-    }
+    if ('received' in step) return await this.#received(step);
     if ('locate' in step) return await this.#locate(step);
     if ('contend' in step) return await this.#contend(step);
     const begun = this.#begun.get('cancel' in step ? step.cancel : step.await);
@@ -98,6 +97,15 @@ export class ClientRun {
       const problem = this.#check(step, response);
       if (problem === undefined || step.until === undefined || performance.now() > deadlineMs) return problem;
       if ('error' in response && response.error['code'] === 'UNIMPLEMENTED') return problem;
+      await new Promise((resolve) => setTimeout(resolve, askAgainMs));
+    }
+  }
+
+  async #received({ received, until }: ReceivedStep): Promise<string | undefined> {
+    const deadlineMs = performance.now() + untilMs;
+    for (;;) {
+      const [problem] = differences(this.#variables.fill(received), this.#bed.scripted.received, 'received');
+      if (problem === undefined || until === undefined || performance.now() > deadlineMs) return problem;
       await new Promise((resolve) => setTimeout(resolve, askAgainMs));
     }
   }

@@ -72,7 +72,10 @@ const settings = [
   'heartbeat.interval_ms=100',
   'peers.reconnect_ms=50',
   'peers.reconnect_ms_max=300',
-  'timeouts.drain_ms=4000',
+  // Leave time for an error to reach the client on a busy machine. The two timeouts exceed their defaults by the same amount.
+  'timeouts.deadline_margin_ms=2000',
+  'timeouts.request_ms=7000',
+  'timeouts.request_ms_max=12000',
   // Don't treat a busy test machine as overload.
   'limits.queue_ms_max=5000',
 ];
