@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { Operation, PipelineRequest, PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { type FakeNode, found, reject, stored } from './support/fake-node.ts';
-import { clientOf, failureOf, node, unreachable } from './support/fixtures.ts';
+import { clientOf, failureOf, manualTimeout, node, unreachable } from './support/fixtures.ts';
 
 function resultOf({ id, op }: Operation): PipelineResponse['results'][number] {
   if (op?.$case === 'put') return { id, status: undefined, result: { $case: 'put', value: stored() } };
@@ -168,25 +168,33 @@ describe('a pipeline', () => {
   });
 
   test('times out with an unknown outcome if the write was sent', async () => {
+    const { timeoutMs, expire } = manualTimeout();
     const silent = await node({
       pipeline: async function* (requests) {
-        for await (const _ of requests) yield { results: [] };
+        for await (const _ of requests) {
+          expire();
+          yield { results: [] };
+        }
       },
     });
     await using pipeline = clientOf([silent]).pipeline();
-    const error = await failureOf(pipeline.put('b', 'k', 'v', { timeoutMs: 300 }));
+    const error = await failureOf(pipeline.put('b', 'k', 'v', { timeoutMs }));
     expect(error).toMatchObject({ code: 'DEADLINE_EXCEEDED', outcome: 'UNKNOWN' });
   });
 
   test('cancels a queued write as not applied', async () => {
+    const { timeoutMs, expire } = manualTimeout();
     const silent = await node({
       pipeline: async function* (requests) {
-        for await (const _ of requests) yield { results: [] };
+        for await (const _ of requests) {
+          expire();
+          yield { results: [] };
+        }
       },
     });
     await using pipeline = clientOf([silent]).pipeline({ inFlight: 1 });
     const controller = new AbortController();
-    const first = failureOf(pipeline.put('b', 'k', 'v', { timeoutMs: 2000 }));
+    const first = failureOf(pipeline.put('b', 'k', 'v', { timeoutMs }));
     const second = failureOf(pipeline.put('b', 'k', 'v', { signal: controller.signal }));
     controller.abort();
     expect(await second).toMatchObject({ code: 'CANCELLED', outcome: 'NOT_APPLIED', attempts: 0 });
@@ -245,6 +253,7 @@ describe('a pipeline', () => {
   });
 
   test('closes once idle, even if the node does not end the stream', async () => {
+    const { timeoutMs, expire } = manualTimeout();
     let cancelled = 0;
     const endless = await node({
       pipeline: async function* (requests, { signal }) {
@@ -252,6 +261,7 @@ describe('a pipeline', () => {
           cancelled += 1;
         });
         for await (const { operations } of requests) {
+          if (operations.some(({ op }) => op?.$case === 'put')) expire();
           yield { results: operations.filter(({ op }) => op?.$case === 'get').map(resultOf) };
         }
         await new Promise(() => undefined);
@@ -259,7 +269,7 @@ describe('a pipeline', () => {
     });
     const client = clientOf([endless]);
     const silenced = client.pipeline();
-    const late = failureOf(silenced.put('b', 'k', 'v', { timeoutMs: 300 }));
+    const late = failureOf(silenced.put('b', 'k', 'v', { timeoutMs }));
     await silenced.close();
     expect(await late).toMatchObject({ code: 'DEADLINE_EXCEEDED' });
     const responded = client.pipeline();

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import { Client, type ClientOptions, Context } from '../src/index.ts';
 import { type FakeNode, found, reject, stored } from './support/fake-node.ts';
-import { clientOf, failureOf, node, resettingNode, unreachable } from './support/fixtures.ts';
+import { clientOf, failureOf, manualTimeout, node, resettingNode, unreachable } from './support/fixtures.ts';
 
 const notEnough = {
   reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS,
@@ -276,23 +276,23 @@ test('a token does not leave this machine in plaintext', () => {
 });
 
 describe('timeouts and cancellation', () => {
-  test('all attempts share one deadline, which is sent to the server', async () => {
-    const timeouts: number[] = [];
+  test('all attempts share one deadline', async () => {
+    const { timeoutMs, expire } = manualTimeout();
+    let calls = 0;
     const silent = await node({
       get: (_, context) => {
-        timeouts.push(Number.parseInt(context.metadata.get('grpc-timeout') ?? '', 10));
-        if (timeouts.length === 1) reject(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout);
+        calls += 1;
+        if (calls === 1) reject(context, Status.DEADLINE_EXCEEDED, 'too slow', timeout);
+        expire();
         return new Promise(() => undefined);
       },
     });
-    const started = performance.now();
-    const error = await failureOf(clientOf([silent]).get('b', 'k', { timeoutMs: 400 }));
+    const error = await failureOf(clientOf([silent]).get('b', 'k', { timeoutMs }));
     expect(error).toMatchObject({
       code: 'DEADLINE_EXCEEDED',
       attempts: 2,
-      message: 'no response within 400 ms',
+      message: `no response within ${timeoutMs} ms`,
     });
-    expect(performance.now() - started).toBeGreaterThanOrEqual(395);
   });
 
   test('a write that is canceled in flight is unknown', async () => {

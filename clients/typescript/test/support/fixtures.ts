@@ -1,6 +1,6 @@
 /** Fake nodes and clients that are closed when their test ends. */
 
-import { afterEach } from 'vitest';
+import { afterEach, vi } from 'vitest';
 import { Client, type ClientOptions, KindredError } from '../../src/index.ts';
 import { type Behavior, FakeNode } from './fake-node.ts';
 import { ResettingNode } from './resetting-node.ts';
@@ -37,6 +37,19 @@ export function clientOf(
   );
   open.push(client);
   return client;
+}
+
+/** Returns a timeout that is too long to elapse during a test, and a function that fires its timer. */
+export function manualTimeout(): { readonly timeoutMs: number; expire(): void } {
+  const timeoutMs = 543_000;
+  const setTimer = vi.spyOn(globalThis, 'setTimeout');
+  open.push(setTimer);
+  const expire = (): void => {
+    const timer = setTimer.mock.calls.find(([, delayMs]) => delayMs === timeoutMs);
+    if (timer === undefined) throw new Error('no timer was set for the timeout');
+    timer[0]();
+  };
+  return { timeoutMs, expire };
 }
 
 /** An address with no listener. */
