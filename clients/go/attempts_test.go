@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -250,15 +251,20 @@ func TestCancel(t *testing.T) {
 
 func TestCancelBetweenAttempts(t *testing.T) {
 	busy := notApplied(ReasonNodeOverloaded)
-	busy.RetryAfter = durationpb.New(4 * time.Second)
+	busy.RetryAfter = durationpb.New(testTimeout / 2)
 	ctx, cancel := context.WithCancel(t.Context())
 	n := startNode(t, func(n *fakeNode) {
 		n.onPut = func(context.Context, *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {
-			time.AfterFunc(50*time.Millisecond, cancel)
 			return nil, failing(codes.ResourceExhausted, busy)
 		}
 	})
-	c := dialNodes(t, []*fakeNode{n})
+	// Start the timer after the response arrives. Canceling immediately would end the call before its backoff starts.
+	cancelSoon := func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoker grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		err := invoker(ctx, method, request, reply, conn, opts...)
+		time.AfterFunc(250*time.Millisecond, cancel)
+		return err
+	}
+	c := dialNodes(t, []*fakeNode{n}, WithDialOptions(grpc.WithUnaryInterceptor(cancelSoon)))
 	_, err := c.Put(ctx, "", "k", Value{})
 	if e := asError(t, err); e.Code != codes.Canceled || e.Outcome != OutcomeNotApplied || e.Reason != ReasonNodeOverloaded {
 		t.Errorf("got %+v", e)

@@ -158,6 +158,9 @@ func (n *fakeNode) GetPlacement(_ context.Context, r *kindredv1.GetPlacementRequ
 // testTimeout is the client timeout for tests that don't exercise timeouts. It is long to tolerate busy machines.
 const testTimeout = time.Minute
 
+// shortTimeout is for tests that wait for the timeout to expire. It leaves a busy machine time to send a request first.
+const shortTimeout = 3 * time.Second
+
 // dialNodes returns a client that is connected to all of the nodes.
 func dialNodes(t testing.TB, nodes []*fakeNode, opts ...Option) *Client {
 	t.Helper()

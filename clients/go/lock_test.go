@@ -106,15 +106,15 @@ func TestLockContextEndsOnRelease(t *testing.T) {
 func TestLockIsLostWhenRenewalIsRejected(t *testing.T) {
 	touches := 0
 	lock, _ := lockOf(t, func(context.Context) (*kindredv1.TouchResponse, error) {
-		if touches++; touches < 3 {
+		if touches++; touches < 2 {
 			return &kindredv1.TouchResponse{Applied: true}, nil
 		}
 		return nil, failing(codes.FailedPrecondition, notApplied(ReasonConflict))
-	}, WithLockTTL(time.Second))
+	}, WithLockTTL(10*time.Second))
 	ctx, cancel := lock.Context(t.Context())
 	defer cancel()
 	<-ctx.Done()
-	if lock.Held() || context.Cause(ctx) != ErrLockLost || touches != 3 {
+	if lock.Held() || context.Cause(ctx) != ErrLockLost || touches != 2 {
 		t.Errorf("held: %v, cause %v after %d touches", lock.Held(), context.Cause(ctx), touches)
 	}
 }

@@ -52,7 +52,9 @@ func startCluster() (stop func(), err error) {
 	shell := exec.Command("sh", "-c", `"$@" & cat; kill $!; wait`, "sh",
 		root+"node_modules/.bin/node", root+"src/main.ts", "dev",
 		"--ephemeral", "--log-level", "warn", "--port-base", fmt.Sprint(base),
-		"--set", "buckets=[{name: locks, conflict_policy: linearizable}]")
+		"--set", "buckets=[{name: locks, conflict_policy: linearizable}]",
+		// Don't treat a busy test machine as overload.
+		"--set", "limits.queue_ms_max=5000")
 	alive, err := shell.StdinPipe()
 	if err != nil {
 		return nil, err

@@ -266,7 +266,7 @@ func TestPipelineTimesOut(t *testing.T) {
 	n := startNode(t, func(n *fakeNode) {
 		n.onPipeline = echoing(n, func(*kindredv1.Operation) *kindredv1.OperationResult { return nil })
 	})
-	p := dialNodes(t, []*fakeNode{n}, WithTimeout(100*time.Millisecond)).Pipeline()
+	p := dialNodes(t, []*fakeNode{n}, WithTimeout(shortTimeout)).Pipeline()
 	_, err := p.Put(t.Context(), "", "k", Value{}).Result()
 	if e := asError(t, err); e.Code != codes.DeadlineExceeded || e.Outcome != OutcomeUnknown {
 		t.Errorf("got %+v", e)

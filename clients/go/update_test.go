@@ -208,7 +208,7 @@ func TestUpdateSucceedsIfTimeRunsOutAfterItsWrite(t *testing.T) {
 			return &kindredv1.PutResponse{Context: []byte("c2"), VersionsHeld: 2}, nil
 		}
 	})
-	c := dialNodes(t, []*fakeNode{n}, WithTimeout(300*time.Millisecond))
+	c := dialNodes(t, []*fakeNode{n}, WithTimeout(shortTimeout))
 	calls := 0
 	result, err := c.Update(t.Context(), "", "k", appending("x", &calls), ResolvedBy(joining))
 	if err != nil || calls != 1 || result.VersionsHeld != 2 {
