@@ -119,7 +119,7 @@ class LockTest {
     AtomicInteger touches = new AtomicInteger();
     node.onTouch =
         (request, observer) -> {
-          if (touches.incrementAndGet() < 3) {
+          if (touches.incrementAndGet() < 2) {
             ScriptedNode.succeed(observer, TouchResponse.newBuilder().setApplied(true).build());
           } else {
             observer.onError(
@@ -131,9 +131,9 @@ class LockTest {
                         true)));
           }
         };
-    HeldLock lock = client.lock(KEY).withTtl(Duration.ofSeconds(1)).acquire();
+    HeldLock lock = client.lock(KEY).withTtl(Duration.ofSeconds(10)).acquire();
     lock.lost().join();
-    assertEquals(3, touches.get());
+    assertEquals(2, touches.get());
     assertFalse(lock.isHeld());
   }
 

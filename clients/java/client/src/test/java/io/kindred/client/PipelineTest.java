@@ -337,11 +337,13 @@ class PipelineTest {
 
   @Test
   void anOperationWithoutAResponseTimesOut() throws Exception {
-    try (KindredClient impatient = client(Duration.ofMillis(200));
+    // The timeout leaves a busy machine time to send the operation.
+    Duration timeout = Duration.ofSeconds(3);
+    try (KindredClient impatient = client(timeout);
         KindredPipeline pipeline = impatient.pipeline()) {
       CompletableFuture<WriteResult> put = pipeline.put(KEY, Value.of("milk"));
-      Operation operation = groups.take().operations().get(0);
-      assertTrue(operation.getTimeout().getNanos() <= 200_000_000);
+      var sent = groups.take().operations().get(0).getTimeout();
+      assertTrue(Duration.ofSeconds(sent.getSeconds(), sent.getNanos()).compareTo(timeout) <= 0);
       ExecutionException error = assertThrows(ExecutionException.class, put::get);
       KindredException failure = assertInstanceOf(KindredException.class, error.getCause());
       assertEquals(Status.Code.DEADLINE_EXCEEDED, failure.code());

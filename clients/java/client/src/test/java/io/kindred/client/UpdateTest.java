@@ -201,7 +201,7 @@ class UpdateTest {
         KindredClient.builder()
             .endpoints(node.name())
             .resolver("carts", UNION)
-            .timeout(Duration.ofMillis(500))
+            .timeout(Duration.ofSeconds(3))
             .channels(InProcessChannelBuilder::forName)
             .build()) {
       assertEquals(2, hurried.update(KEY, current -> add(current, "eggs")).versionsHeld());

@@ -38,7 +38,10 @@ final class LocalCluster implements AutoCloseable {
                 "--port-base",
                 Integer.toString(base),
                 "--set",
-                "buckets=[{name: locks, conflict_policy: linearizable}]")
+                "buckets=[{name: locks, conflict_policy: linearizable}]",
+                // Don't treat a busy test machine as overload.
+                "--set",
+                "limits.queue_ms_max=5000")
             .directory(REPOSITORY.toFile())
             .redirectErrorStream(true)
             .start();
