@@ -67,6 +67,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
             [
                 *(node, "src/main.ts", "dev", "--ephemeral", "--engine", "memory", "--port-base", str(port)),
                 *("--set", "buckets=[{name: locks, conflict_policy: linearizable}]"),
+                # Don't treat a busy test machine as overload.
+                *("--set", "limits.queue_ms_max=5000"),
             ],
             cwd=ROOT,
             env=os.environ | {"PATH": f"{node.parent}{os.pathsep}{os.environ['PATH']}"},

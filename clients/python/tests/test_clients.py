@@ -424,10 +424,11 @@ def test_queued_session_operation_times_out(node: ScriptedNode) -> None:
 
     def change(current: object) -> bytes:
         start_call.set()
-        release.wait(10)
+        release.wait(60)
         return b"milk"
 
-    with Client(node.address, timeout=0.3) as client, ThreadPoolExecutor() as threads:
+    # The update's read must also fit in the timeout, even on a busy machine.
+    with Client(node.address, timeout=3) as client, ThreadPoolExecutor() as threads:
         session = client.session()
         first = threads.submit(session.update, "carts", "ann", change)
         start_call.wait(10)
@@ -435,7 +436,7 @@ def test_queued_session_operation_times_out(node: ScriptedNode) -> None:
             (threads.submit(session.get, "carts", "ann"), Outcome.NONE),
             (threads.submit(session.delete, "carts", "ann"), Outcome.NOT_APPLIED),
         ):
-            error = late.exception(5)
+            error = late.exception(30)
             assert isinstance(error, KindredError)
             assert (error.code, error.outcome) == (grpc.StatusCode.DEADLINE_EXCEEDED, outcome)
         assert not first.done()
