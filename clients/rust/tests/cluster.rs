@@ -38,6 +38,8 @@ impl Cluster {
                 "--set",
                 "buckets=[{name: locks, conflict_policy: linearizable}]",
             ])
+            // Don't treat a busy test machine as overload.
+            .args(["--set", "limits.queue_ms_max=5000"])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn()

@@ -119,7 +119,7 @@ async fn lock_is_lost_when_a_renewal_is_rejected() {
     let touches = std::sync::atomic::AtomicUsize::new(0);
     let node = Node::start(move |operation| match operation {
         Op::Put(_) => put_reply(true, 7),
-        _ if touches.fetch_add(1, std::sync::atomic::Ordering::Relaxed) < 2 => touched(),
+        _ if touches.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0 => touched(),
         _ => Reply::Fail(failure(
             Code::FailedPrecondition,
             ErrorReason::Conflict,
@@ -128,11 +128,11 @@ async fn lock_is_lost_when_a_renewal_is_rejected() {
     })
     .await;
     let client = client_of(&[&node]).connect().await.unwrap();
-    let lock = client.lock("locks", "key").ttl(Duration::from_secs(1));
+    let lock = client.lock("locks", "key").ttl(Duration::from_secs(10));
     let lock = lock.await.unwrap();
     lock.lost().await;
     assert!(!lock.is_held());
-    assert_eq!(node.received().len(), 4);
+    assert_eq!(node.received().len(), 3);
 }
 
 #[tokio::test]

@@ -16,6 +16,8 @@ mod streams;
 mod topology;
 mod trace_context;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use crate::proto::operation::Op;
@@ -23,6 +25,9 @@ use crate::proto::operation_result::Result as OpResult;
 use crate::proto::{self, get_response};
 use crate::{Client, ClientBuilder};
 use node::Node;
+
+/// For tests that wait for the timeout to expire. It leaves a busy machine time to send a request first.
+const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn client_of(nodes: &[&Node]) -> ClientBuilder {
     Client::builder(nodes.iter().map(|node| node.address.clone()))

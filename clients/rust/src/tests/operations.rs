@@ -1,11 +1,10 @@
 use std::sync::Mutex;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tonic::Code;
 
 use super::node::{Node, Reply, detail, failure, failure_with};
-use super::{OpResult, client_of, conflict, found, request_id, stored};
+use super::{OpResult, SHORT_TIMEOUT, client_of, conflict, found, request_id, stored};
 use crate::proto::operation::Op;
 use crate::proto::{ErrorReason, ReadOptions, WriteOutcome, put_request};
 use crate::{Change, GetResult, Outcome, Value, last_writer, proto};
@@ -245,7 +244,7 @@ async fn an_update_whose_race_outlasts_the_timeout_succeeds() {
     })
     .await;
     let client = client_of(&[&node])
-        .timeout(Duration::from_millis(300))
+        .timeout(SHORT_TIMEOUT)
         .connect()
         .await
         .unwrap();

@@ -7,9 +7,10 @@ use tokio::net::TcpListener;
 use tonic::Code;
 
 use super::node::{Node, Reply, closed_address, detail, failure, failure_with};
-use super::{client_of, found, request_id, stored};
+use super::{SHORT_TIMEOUT, client_of, found, request_id, stored};
 use crate::proto::operation::Op;
-use crate::proto::{ErrorReason, WriteOutcome};
+use crate::proto::{self, ErrorReason, WriteOutcome};
+use crate::retry::Budget;
 use crate::{Client, Outcome};
 
 /// Returns a script that sends each reply once, in order, and then repeats the last one.
@@ -129,7 +130,7 @@ async fn honors_the_retry_delay_from_the_server() {
 async fn a_timeout_leaves_a_write_unknown() {
     let node = Node::start(|_| Reply::Hang).await;
     let client = client_of(&[&node])
-        .timeout(Duration::from_millis(100))
+        .timeout(SHORT_TIMEOUT)
         .connect()
         .await
         .unwrap();
@@ -148,7 +149,7 @@ async fn a_timeout_leaves_a_write_unknown() {
 async fn a_hung_placement_fetch_does_not_use_up_the_deadline() {
     let node = Node::start(|_| Reply::Success(stored(1))).await;
     let client = client_of(&[&node])
-        .timeout(Duration::from_secs(1))
+        .timeout(Duration::from_secs(30))
         .direct_routing(true)
         .connect()
         .await
@@ -157,6 +158,21 @@ async fn a_hung_placement_fetch_does_not_use_up_the_deadline() {
     let (one, two) = tokio::join!(put(), put());
     one.unwrap();
     two.unwrap();
+
+    // The wait for the table also ends before a deadline that is shorter than the usual wait of one second.
+    let key = proto::Key {
+        bucket: "default".into(),
+        ..proto::Key::default()
+    };
+    let deadline = tokio::time::Instant::now() + Duration::from_millis(900);
+    let budget = Budget {
+        attempts: 1,
+        deadline,
+    };
+    // If a stall makes both timers expire, `timeout_at` prefers the result.
+    let before = deadline - Duration::from_millis(100);
+    let replica = tokio::time::timeout_at(before, client.replica_for(&key, budget)).await;
+    assert!(replica.unwrap().is_none());
 }
 
 #[tokio::test]

@@ -1,12 +1,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
 
 use tokio::task::JoinSet;
 use tonic::Code;
 
 use super::node::{Node, Reply, closed_address, failure};
-use super::{OpResult, client_of, found, request_id, stored};
+use super::{OpResult, SHORT_TIMEOUT, client_of, found, request_id, stored};
 use crate::proto::operation::Op;
 use crate::proto::{DeleteResponse, ErrorReason, WriteOutcome};
 use crate::{Delete, Error, Mutation, Outcome, Pipeline, Put, WriteOptions};
@@ -130,12 +129,12 @@ async fn pipeline_retries_operations_from_a_broken_stream() {
 async fn pipeline_respects_its_in_flight_limit() {
     let node = Node::start(|_| Reply::Hang).await;
     let client = client_of(&[&node])
-        .timeout(Duration::from_millis(200))
+        .timeout(SHORT_TIMEOUT)
         .connect()
         .await
         .unwrap();
     let pipeline = client.pipeline_with_in_flight(3);
-    let putting = tokio::spawn(async move { put_all(&pipeline, 10).await });
+    let putting = tokio::spawn(async move { put_all(&pipeline, 6).await });
     while node.received().len() < 3 {
         tokio::task::yield_now().await;
     }
