@@ -1,16 +1,15 @@
 /**
- * Linearizable keys whose leader crashes or hangs.
+ * Linearizable keys whose leader crashes or hangs. `npm run survive -- linearizable` checks how long the takeover takes.
  *
  * @module-tag slow
  */
 
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 
-/** The documented limit is 2 s. This one leaves room for a machine that is busy with other tests. */
-const unavailableMsMax = 6_000;
 const bucket = 'locks';
+const keysPerNode = 4;
 let cluster: RealCluster;
 
 beforeAll(async () => {
@@ -25,20 +24,13 @@ test.each([
   ['SIGSTOP', 'n2'],
 ] as const)('other nodes take over the keys of a leader after %s', async (signal, id) => {
   const node = cluster.nodes.find((each) => each.id === id) as RealNode;
-  const probe = new AvailabilityProbe(cluster.nodes, { bucket });
+  const probe = new AvailabilityProbe(cluster.nodes, { bucket, keysPerNode });
   await probe.start();
-  const beganMs = performance.now();
-  await until(async () => {
-    const nowMs = performance.now();
-    return probe.unavailability(node, beganMs, nowMs).longestMs < nowMs - beganMs;
-  });
-  const hitMs = performance.now();
+  await expect.poll(() => probe.keysWrittenSince(node, 0)).toBe(keysPerNode);
   node.signal(signal);
-  await until(async () => performance.now() > hitMs + unavailableMsMax);
+  const hitMs = performance.now();
+  await expect.poll(() => probe.keysWrittenSince(node, hitMs)).toBe(keysPerNode);
   await probe.stop();
-  const { keys, longestMs } = probe.unavailability(node, hitMs, hitMs + unavailableMsMax);
-  expect(keys).toBe(4);
-  expect(longestMs).toBeLessThan(unavailableMsMax);
   if (signal === 'SIGSTOP') node.signal('SIGCONT');
   else node.start();
   await cluster.ready();

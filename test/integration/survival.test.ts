@@ -8,9 +8,18 @@ import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { longestGapMs } from '../support/clusters/availability-probe.ts';
 import { hints } from '../survival/absence.ts';
-import { atLeast, atMost, type Campaign, figureTable, shown } from '../survival/campaign.ts';
+import {
+  atLeast,
+  atMost,
+  type Campaign,
+  figureTable,
+  incorrectFigures,
+  shown,
+  speedTarget,
+} from '../survival/campaign.ts';
 import { crash } from '../survival/crash.ts';
 import { emptiedDisk } from '../survival/empty-disk.ts';
+import { expectCorrect } from '../survival/expect-correct.ts';
 import { histories } from '../survival/histories.ts';
 import { lock } from '../survival/lock.ts';
 import { MetricSamples } from '../survival/metric-samples.ts';
@@ -34,18 +43,7 @@ const small: readonly (readonly [Campaign, { readonly seconds: number; readonly 
 test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as const))(
   '%s, with three nodes and few keys',
   { tags: 'slow' },
-  async (_name, campaign, size) => {
-    const lines: string[] = [];
-    const say = (line: string): void => {
-      lines.push(line);
-    };
-    const figures = await campaign.run({ ...size, nodes: 3, engine: 'lsm', rounds: 1, seed: 1, say });
-    const reported = `${lines.join('\n')}\n${figureTable(campaign.name, figures)}`;
-    expect(
-      figures.filter(({ kept }) => !kept),
-      reported,
-    ).toEqual([]);
-  },
+  (_name, campaign, size) => expectCorrect(campaign, { ...size, nodes: 3 }),
 );
 
 test('the command lists the campaigns and rejects invalid arguments', () => {
@@ -71,6 +69,12 @@ test('finds the longest gap between acknowledgments within a window', () => {
   expect(longestGapMs([90, 100], 100, 700)).toBe(600);
   expect(longestGapMs([], 0, 50)).toBe(50);
   expect(longestGapMs([10, 20, 5_000], 0, 100)).toBe(80);
+});
+
+test('a missed speed target is reported, but is not a correctness failure', () => {
+  const [slow, lost] = [speedTarget(atMost('time', 3, 2, 's')), atMost('lost', 1, 0, '')];
+  expect(figureTable('name', [slow])).toContain('BROKEN');
+  expect(incorrectFigures([slow, lost, atMost('revived', 0, 0, '')])).toEqual([lost]);
 });
 
 test('checks and formats figures, and parses metrics', () => {

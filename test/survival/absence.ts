@@ -2,7 +2,15 @@
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { bulkWrite } from './bulk-writer.ts';
-import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
+import {
+  atLeast,
+  atMost,
+  type Campaign,
+  type CampaignOptions,
+  type Figure,
+  shown,
+  speedTarget,
+} from './campaign.ts';
 import { RepairClock } from './repair-clock.ts';
 import { untilInSync } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
@@ -79,7 +87,9 @@ async function absence(
     byHints
       ? atMost('keys repaired by anti-entropy', repaired, 0, '', 0)
       : atLeast('keys repaired by anti-entropy', repaired, count / nodes, ''),
-    atMost('time from restart until all replicas were in sync', levelMs / 1000, levelWithinMs / 1000, 's'),
+    speedTarget(
+      atMost('time from restart until all replicas were in sync', levelMs / 1000, levelWithinMs / 1000, 's'),
+    ),
   ];
 }
 

@@ -10,6 +10,8 @@ export interface Figure {
   /** The formatted limit, or an empty string if the value is informational. */
   readonly promised: string;
   readonly kept: boolean;
+  /** True if a busy machine can miss the limit even though the cluster works correctly. */
+  readonly isSpeedTarget?: true;
 }
 
 export interface CampaignOptions {
@@ -57,6 +59,16 @@ export function atLeast(what: string, value: number, limit: number, unit: string
     promised: `at least ${withUnit(limit, unit, digits)}`,
     kept: value >= limit,
   };
+}
+
+/** Marks a limit on time or throughput. `npm run survive` enforces it, but the scaled-down tests don't. */
+export function speedTarget(figure: Figure): Figure {
+  return { ...figure, isSpeedTarget: true };
+}
+
+/** Returns the figures that violate a limit other than a speed target. */
+export function incorrectFigures(figures: readonly Figure[]): readonly Figure[] {
+  return figures.filter(({ kept, isSpeedTarget }) => !kept && !isSpeedTarget);
 }
 
 /** Returns an informational measurement, which has no limit. */

@@ -2,7 +2,7 @@
 
 import { pause } from '../chaos/program.ts';
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
-import { atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
+import { atMost, type Campaign, type CampaignOptions, type Figure, shown, speedTarget } from './campaign.ts';
 import { StateWatch } from './state-watch.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
@@ -45,7 +45,7 @@ async function rounds(
   cluster: SurvivalCluster,
   watch: StateWatch,
   probe: AvailabilityProbe,
-  { rounds: count, say }: CampaignOptions,
+  { rounds: count, keys, say }: CampaignOptions,
   signal: 'SIGKILL' | 'SIGSTOP',
 ): Promise<Seen> {
   const failedMs: number[] = [];
@@ -58,11 +58,17 @@ async function rounds(
     const fromMs = performance.now();
     if (signal === 'SIGKILL') await victim.kill('SIGKILL');
     else victim.signal('SIGSTOP');
+    const downMs = performance.now();
     const seen = (): readonly (number | undefined)[] => watch.firstSeenMs(victim, 'failed', fromMs, others);
     await waitFor(`all see ${victim.id} FAILED`, awaitedMs, async () => !seen().includes(undefined));
     failedMs.push(Math.max(...seen().map((ms) => ms as number)));
     // A paused node's keys can stay blocked a little longer than failure detection takes.
     await pause(2 * calmMs);
+    await waitFor(
+      `${victim.id}'s keys are writable`,
+      awaitedMs,
+      async () => probe.keysWrittenSince(victim, downMs) === keys,
+    );
     const { longestMs, medianMs } = probe.unavailability(victim, fromMs, performance.now());
     unavailableMs.push(longestMs);
     say(
@@ -78,19 +84,14 @@ async function rounds(
 }
 
 function figuresOf(what: string, { failedMs, unavailableMs }: Seen, routed: boolean): readonly Figure[] {
+  const slowest = `${what}: longest time until all other nodes saw FAILED`;
   const longest = `${what}: longest time that the node's keys were unwritable at QUORUM`;
   const unavailable = Math.max(...unavailableMs) / 1000;
   return [
     shown(`${what}: rounds`, failedMs.length),
-    atMost(
-      `${what}: longest time until all other nodes saw FAILED`,
-      Math.max(...failedMs) / 1000,
-      failedWithinMs / 1000,
-      's',
-      2,
-    ),
+    speedTarget(atMost(slowest, Math.max(...failedMs) / 1000, failedWithinMs / 1000, 's', 2)),
     routed
-      ? atMost(longest, unavailable, routedAroundWithinMs / 1000, 's', 2)
+      ? speedTarget(atMost(longest, unavailable, routedAroundWithinMs / 1000, 's', 2))
       : shown(longest, unavailable, 's', 2),
   ];
 }

@@ -7,13 +7,13 @@ import { epochMs } from '../../bench/measurement.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
-import { atLeast, atMost, type Campaign } from './campaign.ts';
+import { atLeast, atMost, type Campaign, shown, speedTarget } from './campaign.ts';
 import { emptyDisk, startLinearizable } from './linearizable-cluster.ts';
 import { waitFor } from './survival-cluster.ts';
 
 const votesWithinSeconds = 60;
 const operationsPerSecond = 500;
-const respondedShareMin = 0.9;
+const completedPerSecondMin = 0.9 * operationsPerSecond;
 /** A fraction of the keys that an average node stores. */
 const copiedShareMin = 0.8;
 const copies = 3;
@@ -49,7 +49,7 @@ export const emptiedDisk: Campaign = {
       ms,
       lacking: await countLacking(victim, keys),
     }));
-    const [{ ms, lacking }, { operations }] = await Promise.all([
+    const [{ ms, lacking }, { operations, failures, shed }] = await Promise.all([
       voting,
       driver.run({ fromMs, untilMs: fromMs + seconds * 1000 }),
     ]);
@@ -60,9 +60,12 @@ export const emptiedDisk: Campaign = {
     const gone = await countGone(reader, keys);
     const copied = [...victim.log.matchAll(/copied (\d+) linearizable keys/g)].at(-1)?.[1] ?? 0;
     return [
-      atLeast('operations completed', operations, respondedShareMin * operationsPerSecond * seconds, ''),
+      atLeast('operations completed', operations, 1, ''),
+      speedTarget(atLeast('operations per second', operations / seconds, completedPerSecondMin, '')),
+      shown('operations that failed', failures),
+      shown('operations not sent because too many were in flight', shed),
       atLeast('keys copied in bulk', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),
-      atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's'),
+      speedTarget(atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's')),
       atMost('sampled keys missing from the new store when it votes', lacking, 0, '', 0),
       atMost('sampled keys lost after another node was killed', gone, 0, '', 0),
     ];

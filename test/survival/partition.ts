@@ -7,7 +7,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { linksBetween } from '../chaos/network.ts';
 import { pause } from '../chaos/program.ts';
 import { bulkWrite } from './bulk-writer.ts';
-import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
+import { atLeast, atMost, type Campaign, shown, speedTarget } from './campaign.ts';
 import { RepairClock } from './repair-clock.ts';
 import { untilInSync } from './replica-comparison.ts';
 import { SurvivalCluster, waitFor } from './survival-cluster.ts';
@@ -75,7 +75,14 @@ export const partition: Campaign = {
       shown('partition', partitionMs / 1000, 's', 1),
       shown('keys written on both sides', count),
       atLeast('keys repaired by anti-entropy', repaired, count, ''),
-      atMost('time from healing until all replicas were in sync', levelMs / 1000, levelWithinMs / 1000, 's'),
+      speedTarget(
+        atMost(
+          'time from healing until all replicas were in sync',
+          levelMs / 1000,
+          levelWithinMs / 1000,
+          's',
+        ),
+      ),
       shown('exchanges in the next five rounds', quiet.comparisons),
       atMost('keys repaired in the next five rounds', quiet.repaired, 0, '', 0),
     ];

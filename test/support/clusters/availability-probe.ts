@@ -29,6 +29,8 @@ interface ProbedKey {
   /** The key's first replica. */
   readonly coordinator: RealNode;
   readonly acknowledgedMs: number[];
+  /** When the latest acknowledged write was first sent, or 0 if there is none. */
+  lastSentMs: number;
 }
 
 const defaults: AvailabilityProbeOptions = { bucket: '', keysPerNode: 4, pauseMs: 50, attemptMs: 1_000 };
@@ -74,6 +76,12 @@ export class AvailabilityProbe {
     };
   }
 
+  /** Counts this node's keys that have an acknowledged write that was sent after a `performance.now()` time. */
+  keysWrittenSince(node: RealNode, fromMs: number): number {
+    return this.#keys.filter(({ coordinator, lastSentMs }) => coordinator === node && lastSentMs > fromMs)
+      .length;
+  }
+
   async #choose(): Promise<readonly ProbedKey[]> {
     const { bucket, keysPerNode } = this.#options;
     const first = this.#nodes[0] as RealNode;
@@ -88,7 +96,7 @@ export class AvailabilityProbe {
       const coordinator = this.#nodes.find(({ id }) => id === primary?.nodeId);
       const keys = chosen.get(coordinator?.id ?? '');
       if (coordinator === undefined || keys === undefined || keys.length >= keysPerNode) continue;
-      keys.push({ key, coordinator, acknowledgedMs: [] });
+      keys.push({ key, coordinator, acknowledgedMs: [], lastSentMs: 0 });
     }
     throw new Error(`could not find enough keys for each node in ${keysTriedMax} tries`);
   }
@@ -97,12 +105,16 @@ export class AvailabilityProbe {
     const others = this.#nodes.filter((node) => node !== probed.coordinator);
     const order = [probed.coordinator, ...others];
     for (let round = 0; !this.#stopped; round++) {
+      const sentMs = performance.now();
       let acknowledged = false;
       for (const node of order) {
         acknowledged = await this.#put(node, probed.key, round);
         if (acknowledged || this.#stopped) break;
       }
-      if (acknowledged) probed.acknowledgedMs.push(performance.now());
+      if (acknowledged) {
+        probed.acknowledgedMs.push(performance.now());
+        probed.lastSentMs = sentMs;
+      }
       await pause(acknowledged ? this.#options.pauseMs : retryPauseMs);
     }
   }
