@@ -7,6 +7,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { KeyHistory } from '../checkers/history.ts';
+import { until } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
 import { CHAOS_CLUSTER_ID, CHAOS_PORTS, ChaosCluster } from './chaos-cluster.ts';
@@ -25,6 +26,8 @@ export const FULL_SERVICE_WITHIN_MS = 10_000;
 /** Longer than the guarantee, so that a violation shows how late the recovery was. */
 const fullServiceAwaitedMs = 60_000;
 const calmMs = 1_000;
+/** The first fault waits for more writes and reads than this, so that there is data to lose. */
+const operationsMin = 50;
 const progressEveryMs = 5_000;
 
 export interface ChaosRunOptions {
@@ -90,6 +93,7 @@ export async function runChaos(directory: RunDirectory, options: ChaosRunOptions
       await load.startRound(round);
       if (kind.killsOne === true) await kills.startRound();
       await pause(calmMs);
+      await until(async () => Math.min(load.counts.acknowledged, load.counts.readsDone) > operationsMin);
       const heal = await kind.inject(worldOf(cluster, load, kills, random, faultMs, say, wrong));
       const seen = await healAndWait(cluster, heal);
       if (seen.kind === 'not-full') {

@@ -112,11 +112,16 @@ async function kindred(node: RealNode, ...args: readonly string[]): Promise<unkn
 async function fiveRounds({ nodes }: RealCluster): Promise<void> {
   const all = async (name: string): Promise<number[]> =>
     await Promise.all(nodes.map((node) => gauge(node, name)));
+  const rounds = async (wanted: number): Promise<void> => {
+    const before = await all('comparisons');
+    await until(async () => {
+      const now = await all('comparisons');
+      return now.every((count, index) => count - (before[index] as number) >= wanted * (nodes.length - 1));
+    });
+  };
+  // An exchange counts its repairs only when it ends, so let the exchanges in progress end first.
+  await rounds(1);
   const repaired = await all('keys_repaired');
-  const before = await all('comparisons');
-  await until(async () => {
-    const now = await all('comparisons');
-    return now.every((count, index) => count - (before[index] as number) >= 5 * (nodes.length - 1));
-  });
+  await rounds(5);
   expect(await all('keys_repaired')).toEqual(repaired);
 }

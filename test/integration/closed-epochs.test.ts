@@ -29,8 +29,8 @@ async function stop({ antiEntropy, trees, peers, store }: NodeParts): Promise<vo
   await store.close();
 }
 
-/** Starts a node with an empty store, and with the cluster map `joined` if one is given. */
-async function start(number: number, joined?: ClusterMap): Promise<NodeParts> {
+/** Starts a node with an empty store, and with the cluster map `joined` if one is given. Anti-entropy stays off. */
+async function startIdle(number: number, joined?: ClusterMap): Promise<NodeParts> {
   const members = [1, 2, 3].map((index) => ({
     id: `n${index}`,
     host: `127.0.0.${index}`,
@@ -55,6 +55,11 @@ async function start(number: number, joined?: ClusterMap): Promise<NodeParts> {
   });
   await parts.peers.start(parts.peerCalls);
   parts.trees.start();
+  return parts;
+}
+
+async function start(number: number, joined?: ClusterMap): Promise<NodeParts> {
+  const parts = await startIdle(number, joined);
   parts.antiEntropy.start();
   return parts;
 }
@@ -110,10 +115,11 @@ async function readAgain(): Promise<number> {
 }
 
 test('compacts the context of an idle key on all nodes', { timeout: 60_000 }, async () => {
-  for (const number of [1, 2, 3]) nodes.push(await start(number));
+  for (const number of [1, 2, 3]) nodes.push(await startIdle(number));
   for (let value = 0; value < 60; value++) await write(value % 3, value);
-  // The bound is loose because compaction may already have started.
   expect(Math.min(...contextLengths())).toBeGreaterThan(300);
+  // Compaction depends on anti-entropy, so it can't start earlier.
+  for (const { antiEntropy } of nodes) antiEntropy.start();
   await expect.poll(readAgain, { timeout: 50_000 }).toBeLessThan(100);
   for (const { store } of nodes) expect(store.identity.writtenFormat).toBe(closedEpochsFormat);
   // All replicas must store the same bytes, so that their Merkle trees match.

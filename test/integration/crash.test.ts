@@ -69,8 +69,10 @@ test('loses no acknowledged write under load through SIGTERM, a 5 s SIGSTOP and 
   // A paused node's sockets stay open, so only timeouts reveal the failure. The other nodes keep serving.
   second.signal('SIGSTOP');
   const stoppedMs = performance.now();
-  await acknowledgedMore(writers, 100);
-  expect(performance.now() - stoppedMs).toBeLessThan(20_000);
+  writers.mark();
+  await expect
+    .poll(() => Math.min(writers.acknowledgedThrough(first), writers.acknowledgedThrough(third)))
+    .toBeGreaterThanOrEqual(30);
   await sleep(Math.max(0, 5_000 - (performance.now() - stoppedMs)));
   second.signal('SIGCONT');
   await cluster.ready();

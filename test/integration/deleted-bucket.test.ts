@@ -9,6 +9,7 @@ import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { MovingCluster, newPlaces } from '../support/clusters/moving-cluster.ts';
 import { until } from '../support/clusters/real-cluster.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const failedPrecondition = 9;
 const notFound = 5;
@@ -27,9 +28,9 @@ test('old values do not reappear when the name of a deleted bucket is reused', a
   // The first bucket deletion in a cluster requires every member to be up.
   await admin.createBucket({ name: 'carts', settings: {} });
   await admin.deleteBucket({ name: 'carts' });
-  for (let i = 0; i < 15; i++) await n1.keyValue.put({ key: keyOf(i), value });
+  for (let i = 0; i < 15; i++) await retryingClient(n1).put({ key: keyOf(i), value });
   await cluster.stop('n3');
-  for (let i = 15; i < 30; i++) await n1.keyValue.put({ key: keyOf(i), value });
+  for (let i = 15; i < 30; i++) await retryingClient(n1).put({ key: keyOf(i), value });
   const hints = async () => (await n1.diagnostic.getNodeStatus({})).gauges['hints_pending'];
   await until(async () => (await hints()) !== 0);
 
@@ -49,7 +50,7 @@ test('old values do not reappear when the name of a deleted bucket is reused', a
   await until(isNameFree);
   await create();
   for (let i = 0; i < 30; i++) {
-    const { versions } = await n3.keyValue.get({ key: keyOf(i), options: all });
+    const { versions } = await retryingClient(n3).get({ key: keyOf(i), options: all });
     expect(versions).toEqual([]);
   }
 }, 180_000);
@@ -67,7 +68,8 @@ test('a recreated linearizable bucket serves no values that the leaders cached f
   const value = { data: Buffer.from('old'), contentType: '', metadata: {} };
   const keys = Array.from({ length: 30 }, (_, i) => ({ bucket: 'locks', key: Buffer.from(`k${i}`) }));
   await create();
-  for (const key of keys) await until(async () => (await keyValue.put({ key, value })).applied === true);
+  const retrying = retryingClient(n1.clients);
+  for (const key of keys) await retrying.put({ key, value });
   // Two disks stall until the writes have timed out, and then complete them.
   const release = others.map(({ engine }) => engine.hold());
   const late = await Promise.allSettled(keys.map((key) => keyValue.put({ key, value })));
@@ -78,5 +80,5 @@ test('a recreated linearizable bucket serves no values that the leaders cached f
   const condition = { test: { $case: 'absent', value: true } } as const;
   for (const key of keys) await until(async () => (await keyValue.get({ key })).state === 3);
   for (const key of keys)
-    expect(await keyValue.put({ key, value, condition })).toMatchObject({ applied: true });
+    expect(await retrying.put({ key, value, condition })).toMatchObject({ applied: true });
 }, 180_000);

@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { Metadata } from 'nice-grpc';
-import { afterAll, expect, onTestFinished, test } from 'vitest';
+import { afterAll, expect, onTestFinished, test, vi } from 'vitest';
 import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { LongRunning_State } from '../../src/gen/kindred/v1/operation.ts';
@@ -203,15 +203,21 @@ test('errors for replicas that hang, fail or are down', async () => {
   // Release the disk even if the test fails. Otherwise the node can't stop.
   onTestFinished(release);
   const within = (ms: number): Options => ({ metadata: Metadata({ 'grpc-timeout': `${ms}m` }) });
-  // The node responds 5% before the deadline, which is enough margin on a busy machine.
   const deadlineMs = 4_000;
-  const startedMs = performance.now();
+  const { coordinator } = n1.node;
+  const write = coordinator.write.bind(coordinator);
+  let budgetMs = Number.POSITIVE_INFINITY;
+  vi.spyOn(coordinator, 'write').mockImplementationOnce((operation) => {
+    budgetMs = operation.deadlineMs - performance.now();
+    return write(operation);
+  });
   const silent = await fails((options) => put({ ...options, ...within(deadlineMs) }), {
     code: 'DEADLINE_EXCEEDED',
     reason: 'QUORUM_TIMEOUT',
     outcome: 'UNKNOWN',
   });
-  expect(performance.now() - startedMs).toBeLessThan(deadlineMs);
+  // The node reserves 5% of the time, so that its response arrives before the client's deadline.
+  expect(budgetMs).toBeLessThanOrEqual(0.95 * deadlineMs);
   expect(silent.detail).toMatchObject({
     required: 3,
     alive: 3,

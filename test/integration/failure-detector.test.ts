@@ -79,6 +79,7 @@ test('peers detect and explain a killed node and a paused node, lose no writes, 
 
   // A paused process sends no heartbeats. It becomes suspect, then failed, and is up again after it resumes.
   await acknowledgedMore(writers, 50);
+  const logFrom = third.log.length;
   const stoppedMs = performance.now();
   third.signal('SIGSTOP');
   await until(async () => watches.every(({ last }) => last?.state === failed));
@@ -90,7 +91,7 @@ test('peers detect and explain a killed node and a paused node, lose no writes, 
   for (const watch of watches) expect(watch.statesSince(stoppedMs)).toEqual([suspect, failed, up]);
   // The paused node must not suspect its peers for the heartbeats that it missed.
   await cluster.ready();
-  expect(third.log).not.toMatch(/n[12] is (suspect|failed): no heartbeat/);
+  expect(third.log.slice(logFrom)).not.toMatch(/n[12] is (suspect|failed): no heartbeat/);
   await acknowledgedMore(writers, 50);
   await writers.stop();
   expect(await writers.check(first, ConsistencyLevel.CONSISTENCY_LEVEL_ALL)).toEqual([]);

@@ -5,6 +5,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import type { Clients } from '../support/grpc/client-port.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const pollOptions = { timeout: 30_000, interval: 50 };
 /** Limits the client's rate. The test reads back every key that the client writes. */
@@ -119,8 +120,9 @@ test('garbage-collects tombstones whose clocks include a former replica', {
   });
   const keys = Array.from({ length: 60 }, (_, number) => keyOf(number));
   // Each node coordinates a third of the writes.
+  const writers = cluster.nodes.map(({ clients }) => retryingClient(clients));
   for (const [number, key] of keys.entries())
-    await cluster.nodes[number % 3]?.clients.keyValue.put({ key, value: { data: Buffer.from('v') } });
+    await writers[number % 3]?.put({ key, value: { data: Buffer.from('v') } });
   const { clients } = cluster.nodes[0] as (typeof cluster.nodes)[number];
   const joining = cluster.join('n4');
   await expect
@@ -129,7 +131,7 @@ test('garbage-collects tombstones whose clocks include a former replica', {
   await change(clients, { add: ['n4'] });
   const nodes = [...cluster.nodes, await joining];
   await settled(clients);
-  for (const key of keys) await clients.keyValue.delete({ key });
+  for (const key of keys) await retryingClient(clients).delete({ key });
   const left = async (): Promise<number> => {
     let count = 0;
     for (const { engine } of nodes)

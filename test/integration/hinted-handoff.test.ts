@@ -77,11 +77,9 @@ for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: hints sync a node that missed writes, even if the holder and the target are killed during replay`, {
     tags: engine === 'btree' ? ['slow'] : [],
   }, async () => {
-    // Throttle the replay so that the kills interrupt it.
-    const slowly = ['--set', 'hints.replay_bytes_per_second=40000'];
     await using cluster = await RealCluster.start({
       engine,
-      flags: [...quickFlags, ...hintsOnly, ...slowly],
+      flags: [...quickFlags, ...hintsOnly],
     });
     const [first, second, last] = cluster.nodes as [RealNode, RealNode, RealNode];
     for (const index of range(0, 30)) await put(first, index, 'before');
@@ -102,12 +100,13 @@ for (const engine of ['lsm', 'btree'] as const) {
     await hintsPending(second, 50);
 
     await first.kill('SIGKILL');
-    first.start();
+    // At this rate, the replay takes about a minute, so the next kill interrupts it.
+    first.start(['--set', 'hints.replay_bytes_per_second=1024']);
     await first.ready();
     expect(await metric(first, 'kindred_hints_pending')).toBe(60);
 
     last.start();
-    await until(async () => (await metric(first, 'kindred_hints_pending')) < 50);
+    await until(async () => (await metric(first, 'kindred_hints_pending')) < 60);
     await first.kill('SIGKILL');
     await last.kill('SIGKILL');
     first.start();

@@ -1,6 +1,6 @@
 /** A starting node must not issue dots until every reachable peer has had the chance to report a rollback. */
 
-import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { afterEach, beforeEach, expect, test } from 'vitest';
 import type { Config } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { PeerReplica } from '../../src/coordinator/peer-replica.ts';
@@ -150,9 +150,7 @@ test('a node is alive but not ready while it opens its store or waits for peers'
   expect(await probe('/healthz')).toBe('200 alive');
   expect(await probe('/readyz')).toBe('503 not ready: the node is opening its store');
   opened.resolve(new ControlledEngine());
-  await vi.waitUntil(async () =>
-    (await probe('/readyz')).includes('is waiting for a response from its peers'),
-  );
+  await expect.poll(() => probe('/readyz')).toContain('is waiting for a response from its peers');
   expect(await probe('/healthz')).toBe('200 alive');
   network.cut(7502);
   await expect(starting).rejects.toThrow('finished waiting');

@@ -4,6 +4,7 @@ import { afterEach, expect, test } from 'vitest';
 import type { Change, KeyValueServiceClient, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { failureOf } from '../support/grpc/client-port.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 let cluster: LocalNodes | undefined;
 
@@ -18,7 +19,7 @@ const absent = { test: { $case: 'absent', value: true } } as const;
 
 async function start(): Promise<readonly KeyValueServiceClient[]> {
   cluster = await startLocalNodes(3, { buckets });
-  return cluster.nodes.map(({ clients }) => clients.keyValue);
+  return cluster.nodes.map(({ clients }) => retryingClient(clients));
 }
 
 function value(text: string): PutRequest['value'] {
@@ -87,11 +88,14 @@ test('applies a retry once, even through another node', async () => {
 test('a counter is exact', async () => {
   const nodes = await start();
   const changes: Change[] = [{ path: [], change: { $case: 'count', value: '1' } }];
-  await Promise.all(
-    Array.from({ length: 60 }, (_, index) =>
-      (nodes[index % 3] as KeyValueServiceClient).update({ key, changes }),
-    ),
-  );
+  // A key remembers 32 request IDs, so a retry is safe only if fewer writes are in flight.
+  for (let wave = 0; wave < 2; wave++) {
+    await Promise.all(
+      Array.from({ length: 30 }, (_, index) =>
+        (nodes[index % 3] as KeyValueServiceClient).update({ key, changes }),
+      ),
+    );
+  }
   const { versions } = await (nodes[0] as KeyValueServiceClient).get({ key });
   expect(versions[0]?.body).toMatchObject({ $case: 'merged', value: { count: '60' } });
 });
@@ -138,7 +142,8 @@ test('batches support conditions, and leave the replicas identical', async () =>
   expect(first).not.toContain(false);
   expect(first).toHaveLength(50);
   await expect.poll(async () => new Set(await write('first'))).toEqual(new Set([true]));
-  expect(new Set(await write('second'))).toEqual(new Set([false]));
+  expect(await write('second')).not.toContain(true);
+  await expect.poll(async () => new Set(await write('second'))).toEqual(new Set([false]));
   for await (const { result } of a.batchGet({ keys }))
     expect(result?.versions[0]?.body).toMatchObject({ value: { data: Buffer.from('first') } });
   const { diagnostic } = ((cluster as LocalNodes).nodes[1] as LocalNode).clients;

@@ -4,6 +4,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { systemEnv } from '../../src/env/system-env.ts';
 import { type LocalNode, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { until } from '../support/clusters/real-cluster.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 test('a clock step neither frees a held lock nor keeps an abandoned one', async () => {
   const env = systemEnv();
@@ -11,8 +12,9 @@ test('a clock step neither frees a held lock nor keeps an abandoned one', async 
   const clock = { ...env.clock, wallMicros: () => env.clock.wallMicros() + offsetMicros };
   const cluster = await startLocalNodes(3, {}, { ...env, clock });
   onTestFinished(() => cluster.stop());
-  const { keyValue, cluster: admin } = (cluster.nodes[0] as LocalNode).clients;
-  await admin.createBucket({ name: 'locks', settings: { conflict_policy: 'linearizable' } });
+  const { clients } = cluster.nodes[0] as LocalNode;
+  const keyValue = retryingClient(clients);
+  await clients.cluster.createBucket({ name: 'locks', settings: { conflict_policy: 'linearizable' } });
   const keyOf = (name: string) => ({ bucket: 'locks', key: Buffer.from(name) });
   const acquire = async (name: string, seconds: number) => {
     const { applied } = await keyValue.put({

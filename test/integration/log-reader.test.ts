@@ -117,7 +117,7 @@ test.each([
 
   reader.leave();
   await putSiblings(base);
-  expect(await isReady(base + 200)).toBe(true);
+  await expect.poll(() => isReady(base + 200), pollOptions).toBe(true);
   reader.comeBack();
   await expect.poll(() => reader.read(), pollOptions).toContain('a key has 2 siblings');
 

@@ -45,7 +45,7 @@ test('nodes move one by one with only their own entry changed, and find each oth
     for (const through of all) {
       const write = { key: { bucket: 'default', key: Buffer.from(`${id} ${through}`) }, value };
       await cluster.get(through).keyValue.put(write);
-      await cluster.get(through).keyValue.get({ key: write.key, ...atAll });
+      await cluster.get(through).keyValue.get({ key: write.key, options: atAll });
     }
   }
   await cluster.stop(...all);

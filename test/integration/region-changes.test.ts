@@ -9,6 +9,7 @@ import { bucketNameOf } from '../../src/core/layout/record-key.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { until } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const buckets = [{ name: 'carts' }, { name: 'locks', conflict_policy: 'linearizable' }, { name: 'patients' }];
 const keys = buckets.flatMap(({ name: bucket }) =>
@@ -58,20 +59,14 @@ async function waiting(
 }
 
 async function fill({ clients }: LocalNode): Promise<void> {
-  await until(
-    async () =>
-      (await clients.keyValue.get({ key: { bucket: 'locks', key: Buffer.from('k') } })) !== undefined,
-  );
-  await Promise.all(keys.map((key) => clients.keyValue.put({ key, value: { data: key.key } })));
+  const keyValue = retryingClient(clients);
+  await Promise.all(keys.map((key) => keyValue.put({ key, value: { data: key.key } })));
 }
 
 async function expectAllKeys({ clients }: LocalNode): Promise<void> {
+  const keyValue = retryingClient(clients);
   for (const key of keys) {
-    // A linearizable read may fail while its partition elects a leader.
-    await until(async () => (await clients.keyValue.get({ key })) !== undefined);
-    expect((await clients.keyValue.get({ key })).versions).toMatchObject([
-      { body: { value: { data: key.key } } },
-    ]);
+    expect((await keyValue.get({ key })).versions).toMatchObject([{ body: { value: { data: key.key } } }]);
   }
 }
 

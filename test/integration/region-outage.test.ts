@@ -102,6 +102,11 @@ test('empty-region-serves: a region with empty disks rejects reads and scans, ev
 });
 
 test('a synced store serves reads after a restart during a cut, and so does an empty one if the operator allows it', async () => {
+  // A node is ready shortly before it records that its store has synced. Until then, it reports no lag behind its own region.
+  await until(async () => {
+    const { regionStatus } = await cluster.on('us1').topology.getTopology({});
+    return regionStatus?.lags.every(({ lag }) => lag !== undefined) === true;
+  }, patienceMs);
   await cluster.cut(us);
   await cluster.stop(us);
   cluster.wipe(['us2']);

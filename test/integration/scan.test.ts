@@ -11,6 +11,7 @@ import {
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { failureOf } from '../support/grpc/client-port.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 type Request = Parameters<KeyValueServiceClient['scan']>[0];
 
@@ -28,7 +29,7 @@ beforeAll(async () => {
     { name: 'single', replication: 1 },
   ];
   cluster = await startLocalNodes(3, { buckets });
-  nodes = cluster.nodes.map(({ clients }) => clients.keyValue);
+  nodes = cluster.nodes.map(({ clients }) => retryingClient(clients));
 });
 
 afterAll(() => cluster.stop());

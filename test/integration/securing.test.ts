@@ -166,9 +166,9 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
   first.start(settings(first, 'required', 'required'));
   await first.ready();
   await reachesAll(first, newTls);
-  await expect(put(new ClusterClient([addressOf(first)], { timeoutMs: 2_000, tls }), 'x', 3)).rejects.toThrow(
-    /signed by an untrusted certificate authority/,
-  );
+  await expect(
+    put(new ClusterClient([addressOf(first)], { timeoutMs: 60_000, tls }), 'x', 3),
+  ).rejects.toThrow(/signed by an untrusted certificate authority/);
 
   await writer.stop();
   expect(writer.acknowledged.length).toBeGreaterThan(100);

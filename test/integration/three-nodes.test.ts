@@ -241,6 +241,8 @@ test('quorums succeed while one node is down, and read repair syncs it after it 
   expect(await failureOf(cluster.put('n1', 'k', 'x', 'all'))).toBe('not-enough-replicas');
   expect(await failureOf(cluster.get('n1', 'k', 'three'))).toBe('not-enough-replicas');
 
+  // Stop hint replay, so that only read repair can sync the node.
+  for (const name of ['n1', 'n2']) await cluster.node(name).replay.stop();
   await cluster.restart('n3');
   expect(cluster.converged('k')).toBe(false);
   // The node that missed the writes coordinates the reads, and is one of the two replicas in the quorum.

@@ -16,6 +16,7 @@ import {
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { until } from '../support/clusters/real-cluster.ts';
 import { failureOf } from '../support/grpc/client-port.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const buckets = [
   { name: 'shop' },
@@ -95,7 +96,7 @@ function scopeOf(tokens: WatchTokens, bucket: string, prefix: string): Uint8Arra
 }
 
 async function put(node: LocalNode, bucket: string, key: string, value: string): Promise<void> {
-  await node.clients.keyValue.put({ key: { bucket, key: bytes(key) }, value: { data: bytes(value) } });
+  await retryingClient(node.clients).put({ key: { bucket, key: bytes(key) }, value: { data: bytes(value) } });
 }
 
 test.each(['shop', 'last', 'exact'])(
@@ -111,14 +112,9 @@ test.each(['shop', 'last', 'exact'])(
       await put(nodeAt(count % 4), bucket, `key ${count}`, String(count));
       expected[`key ${count}`] = String(count);
     }
-    await nodeAt(2).clients.keyValue.delete({ key: { bucket, key: bytes('before') } });
+    await retryingClient(nodeAt(2).clients).delete({ key: { bucket, key: bytes('before') } });
     expected['before'] = '(absent)';
-    await until(
-      async () => Object.keys(watching.values).length === 41 && current.values['before'] === '(absent)',
-    );
-    await until(async () => Object.keys(current.values).length === 41);
-    expect(watching.values).toEqual(expected);
-    expect(current.values).toEqual(expected);
+    await expect.poll(() => [watching.values, current.values]).toEqual([expected, expected]);
     expect(watching.messages.some(({ gap }) => gap)).toBe(false);
     await Promise.all([watching.stop(), current.stop()]);
   },

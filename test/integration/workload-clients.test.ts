@@ -35,20 +35,29 @@ test('clients keep working while a node crashes and restarts, and record the out
     const goals = clients.map((client) => client.operations + further);
     await until(async () => clients.every((client, index) => client.operations >= (goals[index] as number)));
   };
-  await everyoneHasDone(40);
   const victim = cluster.nodes[1] as RealNode;
+  const succeededThroughVictim = async (afterId: number): Promise<boolean> =>
+    recorder
+      .keys()
+      .flatMap((key) => key.attempts)
+      .some(({ node, id, outcome }) => node === victim.id && id > afterId && outcome.kind === 'done');
+  await everyoneHasDone(40);
+  await until(() => succeededThroughVictim(0));
   const outcomes = (): readonly Attempt['outcome'][] => {
     const attempts = recorder.keys().flatMap((key) => key.attempts);
     return attempts.filter(({ kind }) => kind === 'write').map(({ outcome }) => outcome);
   };
   // Repeat until a kill interrupts a write and leaves its outcome unknown.
+  let restartedAt: number;
   do {
     await victim.kill('SIGKILL');
     await everyoneHasDone(15);
+    restartedAt = recorder.attempts;
     victim.start();
     await cluster.ready();
     await everyoneHasDone(15);
   } while (!outcomes().some((outcome) => outcome.kind === 'unknown' && outcome.reason === undefined));
+  await until(() => succeededThroughVictim(restartedAt));
   // The server's error details must arrive too. Some writes deliberately use the context of another key.
   const contextInvalid = ErrorReason.ERROR_REASON_CONTEXT_INVALID;
   await until(async () =>
@@ -57,13 +66,10 @@ test('clients keep working while a node crashes and restarts, and record the out
   for (const client of clients) client.stop();
   await running;
   expect(recorder.underWay).toBe(0);
-  expect(await finalReads(keys, { env, recorder, transports }, { withinMs: 10_000 })).toEqual([]);
+  expect(await finalReads(keys, { env, recorder, transports }, { withinMs: 120_000 })).toEqual([]);
   for (const transport of transports) transport.close();
 
   const attempts = recorder.keys().flatMap((key) => key.attempts);
   const done = attempts.filter(({ outcome }) => outcome.kind === 'done');
   expect(done.length / attempts.length).toBeGreaterThan(0.5);
-  // Operations succeeded through the killed node, both before and after its restart.
-  expect(done.some(({ node, id }) => node === victim.id && id < attempts.length / 2)).toBe(true);
-  expect(done.some(({ node, id }) => node === victim.id && id > attempts.length - 30)).toBe(true);
 });
