@@ -1,5 +1,7 @@
 /** The HTTP API's protection against foreign pages, and its limits on requests, connections and memory. */
 
+import { once } from 'node:events';
+import type { Socket } from 'node:net';
 import { gzipSync } from 'node:zlib';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
@@ -281,13 +283,19 @@ describe('memory and connections', () => {
       const path = '/v1/buckets/default/keys/zeros?blind=add-sibling';
       expect(await send(port, path, put)).toMatchObject({ status: 204 });
     }
-    const { socket } = new RawConnection(
-      port,
-      'GET /v1/buckets/default/keys?prefix=zeros&values=true HTTP/1.1\r\nHost: localhost\r\n\r\n',
-    );
-    socket.pause();
-    await expect.poll(bytesInFlight).toBeGreaterThan(18 * mib);
-    socket.destroy();
+    let socket: Socket | undefined;
+    const heldByPage = async (): Promise<number | undefined> => {
+      socket?.destroy();
+      const request =
+        'GET /v1/buckets/default/keys?prefix=zeros&values=true HTTP/1.1\r\nHost: localhost\r\n\r\n';
+      ({ socket } = new RawConnection(port, request));
+      await once(socket, 'data');
+      socket.pause();
+      return bytesInFlight();
+    };
+    // Repeat the request, because a slow scan returns an empty page.
+    await expect.poll(heldByPage).toBeGreaterThan(18 * mib);
+    socket?.destroy();
     await expect.poll(bytesInFlight).toBe(0);
   });
 

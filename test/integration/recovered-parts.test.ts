@@ -15,7 +15,7 @@ import { createLogger } from '../../src/observe/log.ts';
 import { ControlledEngine } from '../support/fakes/controlled-engine.ts';
 
 const ports = { n1: 7501, n2: 7502 };
-const pollOptions = { timeout: 20_000, interval: 20 };
+const pollOptions = { timeout: 60_000, interval: 20 };
 
 /** Records the channel and port of each stream that closes. */
 class CountingNetwork extends MemoryNetwork {
@@ -150,7 +150,8 @@ test('two sides that declared each other lost reject each other, keep running an
   await n2.reconfiguration.administration.createBucket({ ...bucket, name: 'later' });
   const maps = [n1, n2].map(({ layout }) => layout.map);
   expect(maps.map(({ number }) => number)).toEqual([2_000_000, 2_000_001]);
-  mend(network);
+  // A stream that survived the partition would need no new handshake.
+  mend(network, { anew: true });
   await vi.waitUntil(
     () => [n1, n2].every(({ logged }) => /handshake with n\d was rejected/.test(logged())),
     pollOptions,

@@ -135,6 +135,16 @@ export async function startLocalNodes(
       const views = await Promise.all(started.map(({ clients }) => clients.topology.getTopology({})));
       return views.every(({ topology }) => topology?.nodes.every(({ state }) => state === 2));
     });
+    // The nodes are ready shortly before a cluster map lists the stores that vote on linearizable keys.
+    const configured = started[0]?.node.config.buckets ?? [];
+    if (configured.some(({ conflictPolicy }) => conflictPolicy === 'linearizable')) {
+      await until(async () => {
+        const statuses = await Promise.all(
+          started.map(({ clients }) => clients.cluster.getClusterStatus({})),
+        );
+        return statuses.every(({ status }) => (status?.mapNumber ?? 0) > 1);
+      });
+    }
   } catch (error) {
     await stop();
     throw error;
