@@ -242,14 +242,11 @@ describe('against a three-node cluster', () => {
       `${endpoint},127.0.0.1:${base + 1}`,
     ];
     for (const extra of [[], ['--pipeline']]) {
-      let results: { operations: number; failures: object }[];
-      // On a busy machine, connecting can take the whole duration, and the command then sends nothing.
-      do {
-        const result = await kindred(...args, ...extra);
-        expect(result.code, result.out).toBe(0);
-        ({ results } = JSON.parse(result.out));
-        expect(results.map(({ failures }) => failures)).toEqual([{}, {}]);
-      } while (!results.every(({ operations }) => operations > 0));
+      const result = await kindred(...args, ...extra);
+      expect(result.code, result.out).toBe(0);
+      const { results } = JSON.parse(result.out) as { results: { operations: number; failures: object }[] };
+      expect(results.map(({ failures }) => failures)).toEqual([{}, {}]);
+      expect(Math.min(...results.map((one) => one.operations))).toBeGreaterThan(0);
     }
   });
 

@@ -65,8 +65,8 @@ export class LatencyHistogram {
   }
 }
 
-/** How long to wait for responses after the last operation was sent. */
-const TAIL_MS = 15_000;
+/** How long to wait for the connections before the first operation, and for responses after the last one. */
+const WAIT_MS = 15_000;
 
 /** Throws CallFailure only if no operation succeeded. */
 export async function runLoad(client: ClusterClient, plan: LoadPlan): Promise<LoadResult> {
@@ -78,8 +78,11 @@ export async function runLoad(client: ClusterClient, plan: LoadPlan): Promise<Lo
     const name = [failure.code, failure.reason].filter(Boolean).join(' ');
     failures.set(name, (failures.get(name) ?? 0) + 1);
   };
-  const run: LoadRun = { plan, latencies, onFailure, endsAt: performance.now() + plan.durationMs };
+  // Connect before the measurement starts. If a connection fails, the operations on that endpoint report the failure.
+  const stop = AbortSignal.timeout(WAIT_MS);
+  await Promise.allSettled(client.endpoints.map((endpoint) => client.connect(endpoint, stop)));
   const started = performance.now();
+  const run: LoadRun = { plan, latencies, onFailure, endsAt: started + plan.durationMs };
   const perEndpoint = Math.max(1, Math.floor(plan.concurrency / client.endpoints.length));
   await Promise.all(
     client.endpoints.map((endpoint) =>
@@ -146,7 +149,7 @@ async function pipelineLoad(
 ): Promise<void> {
   const { plan, latencies, onFailure, endsAt } = run;
   const startedAt = new Map<number, number>();
-  const stop = AbortSignal.timeout(plan.durationMs + TAIL_MS);
+  const stop = AbortSignal.timeout(plan.durationMs + WAIT_MS);
   const events = new EventEmitter();
   let nextId = 1;
 

@@ -1,7 +1,8 @@
 import { Status as Code } from 'nice-grpc';
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { failureOf, found, useScriptedNode } from '../../../test/support/fakes/scripted-node.ts';
 import { ErrorReason } from '../../gen/kindred/v1/types.ts';
+import { Wan } from '../dev/wan.ts';
 
 const { node, run } = useScriptedNode();
 
@@ -24,4 +25,14 @@ test('bench measures calls and pipelines', async () => {
     reason: ErrorReason.ERROR_REASON_NODE_OVERLOADED,
   });
   expect((await run(['bench', '--duration', '50ms', '--operation', 'put'])).code).toBe(1);
+});
+
+test('the time to connect does not use up the duration', async () => {
+  const wan = new Wan(['client', 'server'], 400);
+  onTestFinished(() => wan.close());
+  const port = await wan.proxy('client', 'server', Number(node.endpoint.split(':').at(-1)));
+  const args = ['bench', '--duration', '200ms', '--operation', 'put', '--pipeline', '--json'];
+  const { results } = (await run([...args, '--endpoint', `127.0.0.1:${port}`])).json();
+  const [put] = results as { operations: number }[];
+  expect(put?.operations).toBeGreaterThan(0);
 });
