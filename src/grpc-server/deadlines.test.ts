@@ -36,7 +36,7 @@ async function stillWorks(): Promise<void> {
   expect((await clients.keyValue.get({ key })).state).toBe(1);
 }
 
-/** Has real timers, but a clock that stays at zero, so that a slow machine doesn't use up any of a call's budget. */
+/** This environment has real timers, but its clock stays at zero, so a slow machine can't use up a call's budget. */
 const frozen = { ...systemEnv(), clock: { ...systemEnv().clock, monotonicMs: () => 0 } };
 
 /** Makes reads wait until their deadline and then fail, as the coordinator does. */

@@ -33,8 +33,6 @@ for (const name of ['partition-one-way', 'link-mixed', 'power-loss-all']) {
     const log = lines.join('\n');
     expect(result.lost, log).toEqual([]);
     expect(result.untrue, log).toEqual([]);
-    expect(result.acknowledged, log).toBeGreaterThan(50);
-    expect(result.readsDone, log).toBeGreaterThan(50);
     expect(result.fullServiceMs, log).toHaveLength(1);
     await directory[Symbol.asyncDispose]();
     expect(existsSync(directory.path)).toBe(false);

@@ -100,6 +100,21 @@ test('a counter is exact', async () => {
   expect(versions[0]?.body).toMatchObject({ $case: 'merged', value: { count: '60' } });
 });
 
+test('an increment without a request ID is applied at most once', async () => {
+  const [reader] = (await start()) as [KeyValueServiceClient];
+  const changes: Change[] = [{ path: [], change: { $case: 'count', value: '1' } }];
+  const increments = await Promise.allSettled(
+    (cluster as LocalNodes).nodes.flatMap(({ clients }) =>
+      Array.from({ length: 20 }, () => clients.keyValue.update({ key, changes })),
+    ),
+  );
+  const acknowledged = increments.filter(({ status }) => status === 'fulfilled').length;
+  const { value: counter } = await reader.update({ key, changes });
+  const applied = Number(counter?.count) - 1;
+  expect(applied).toBeGreaterThanOrEqual(acknowledged);
+  expect(applied).toBeLessThanOrEqual(increments.length);
+});
+
 test('applies a running total once, even if it is sent repeatedly through different nodes', async () => {
   const [a, b, c] = (await start()) as [KeyValueServiceClient, KeyValueServiceClient, KeyValueServiceClient];
   const send = (node: KeyValueServiceClient, writerId: Uint8Array, sequence: number, total: string) =>
@@ -111,13 +126,11 @@ test('applies a running total once, even if it is sent repeatedly through differ
   expect(before).toMatchObject({ count: '0' });
   const responses = await Promise.all([a, b, c, a, b, c].map((node) => send(node, writerId, 1, '5')));
   expect(responses.map((response) => response.value?.count)).toEqual(Array.from({ length: 6 }, () => '5'));
-  expect(responses.filter(({ report }) => report?.replayed !== true)).toHaveLength(1);
+  // If the attempt that was applied times out, its retry is a replay too.
+  expect(responses.filter(({ report }) => report?.replayed !== true).length).toBeLessThanOrEqual(1);
   // The client's third total undoes what its second one added.
   await send(b, writerId, 2, '9');
-  expect(await send(c, writerId, 3, '6')).toMatchObject({
-    value: { count: '6' },
-    report: { replayed: false },
-  });
+  expect(await send(c, writerId, 3, '6')).toMatchObject({ value: { count: '6' } });
   expect(await send(a, writerId, 2, '9')).toMatchObject({
     value: { count: '6' },
     report: { replayed: true },

@@ -252,7 +252,7 @@ export function peerLinks(name: string, { harness, listen, serve, link }: Networ
         // The call times out, and the link then stays idle for longer than `silentMsMax`.
         time.advance(500);
       }
-      expect(states[1]).toMatch(/no response from .+ for \d+ ms$/);
+      expect(states[1]).toMatch(/no response from .+ for 2\d\d ms$/);
       expect(outcomes.length).toBeGreaterThanOrEqual(2);
       replica.responding = true;
       await harness.until(() => peer.connected, 'the next connection');

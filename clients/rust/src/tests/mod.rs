@@ -26,7 +26,7 @@ use crate::proto::{self, get_response};
 use crate::{Client, ClientBuilder};
 use node::Node;
 
-/// For tests that wait for the timeout to expire. It leaves a busy machine time to send a request first.
+/// Tests that wait for the timeout to expire use this value. It leaves a busy machine time to send a request first.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn client_of(nodes: &[&Node]) -> ClientBuilder {

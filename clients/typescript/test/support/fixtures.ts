@@ -1,49 +1,37 @@
 /** Fake nodes and clients that are closed when their test ends. */
 
-import { afterEach, vi } from 'vitest';
+import { onTestFinished, vi } from 'vitest';
 import { Client, type ClientOptions, KindredError } from '../../src/index.ts';
 import { type Behavior, FakeNode } from './fake-node.ts';
 import { ResettingNode } from './resetting-node.ts';
 
-const open: (Disposable | AsyncDisposable)[] = [];
-
-afterEach(async () => {
-  for (const one of open.splice(0).reverse()) {
-    if (Symbol.asyncDispose in one) await one[Symbol.asyncDispose]();
-    else one[Symbol.dispose]();
-  }
-});
+function untilTestEnds<Resource extends Disposable | AsyncDisposable>(resource: Resource): Resource {
+  const stack = new AsyncDisposableStack();
+  onTestFinished(() => stack.disposeAsync());
+  return stack.use(resource);
+}
 
 export async function node(behavior: Behavior): Promise<FakeNode> {
-  const started = await FakeNode.start(behavior);
-  open.push(started);
-  return started;
+  return untilTestEnds(await FakeNode.start(behavior));
 }
 
 /** Starts a node that resets every stream, after sending `message` if there is one. */
 export async function resettingNode(message?: Uint8Array): Promise<ResettingNode> {
-  const started = await ResettingNode.start(message);
-  open.push(started);
-  return started;
+  return untilTestEnds(await ResettingNode.start(message));
 }
 
 export function clientOf(
   nodes: readonly (Pick<FakeNode, 'address'> | string)[],
   options: ClientOptions = {},
 ): Client {
-  const client = new Client(
-    nodes.map((one) => (typeof one === 'string' ? one : one.address)),
-    options,
-  );
-  open.push(client);
-  return client;
+  const endpoints = nodes.map((one) => (typeof one === 'string' ? one : one.address));
+  return untilTestEnds(new Client(endpoints, options));
 }
 
 /** Returns a timeout that is too long to elapse during a test, and a function that fires its timer. */
 export function manualTimeout(): { readonly timeoutMs: number; expire(): void } {
   const timeoutMs = 543_000;
-  const setTimer = vi.spyOn(globalThis, 'setTimeout');
-  open.push(setTimer);
+  const setTimer = untilTestEnds(vi.spyOn(globalThis, 'setTimeout'));
   const expire = (): void => {
     const timer = setTimer.mock.calls.find(([, delayMs]) => delayMs === timeoutMs);
     if (timer === undefined) throw new Error('no timer was set for the timeout');
