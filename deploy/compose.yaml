@@ -4,7 +4,7 @@
 name: kindred
 
 x-node: &node
-  image: kindred:0.3.0
+  image: kindred:0.4.0
   build:
     context: ..
     dockerfile: deploy/Dockerfile

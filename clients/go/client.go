@@ -26,7 +26,7 @@ const (
 	// connectTimeout limits how long connecting to one endpoint may take.
 	connectTimeout = 2 * time.Second
 
-	userAgent = "kindred-go/0.3.0"
+	userAgent = "kindred-go/0.4.0"
 
 	// gRPC's default limit is 4 MiB, but a record may hold 8 MiB and a batch may hold more.
 	maxReceiveBytes = 16 << 20

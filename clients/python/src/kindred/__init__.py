@@ -85,7 +85,7 @@ from kindred.values import (
 )
 from kindred.watch import AsyncWatch, Changed, Gap, Synced, Watch, WatchEvent
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"
 
 __all__ = [
     "DELETE",

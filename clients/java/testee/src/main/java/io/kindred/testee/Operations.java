@@ -117,7 +117,7 @@ final class Operations {
   private static JsonObject hello() {
     JsonObject json = new JsonObject();
     json.addProperty("language", "java");
-    json.addProperty("version", "0.3.0");
+    json.addProperty("version", "0.4.0");
     json.add("features", new JsonArray());
     return json;
   }
