@@ -6,7 +6,7 @@
 import { existsSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ClassicLevel } from 'classic-level';
+import { ClassicLevel, type Iterator, type IteratorOptions } from 'classic-level';
 import { compareBytes } from '../../../core/bytes.ts';
 import { Semaphore } from '../../../env/async.ts';
 import { directorySizeBytes } from '../../data-directory/directories.ts';
@@ -25,6 +25,7 @@ import type {
 } from '../../engine.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { engineError, FailStop } from '../engine-failure.ts';
+import { withBriefSnapshot } from './brief-snapshot.ts';
 import { checkLsmFiles } from './lsm-check.ts';
 
 /** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB). */
@@ -56,7 +57,10 @@ const beyondTables = Uint8Array.of(0xff, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 
-type LsmOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'memory' | 'random' | 'timers'>;
+type LsmOptions = Pick<
+  EngineOptions,
+  'path' | 'integrityCheck' | 'memory' | 'openFilesMax' | 'random' | 'timers'
+>;
 
 /**
  * Verifies and opens the LevelDB database in `path`/lsm, along with its value files. Throws EngineError. A directory that an
@@ -95,6 +99,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
       writeBufferSize: Math.round((0.5 + chance) * memory.writeBufferBytes),
       cacheSize: memory.blockCacheBytes,
       maxFileSize: tableFileBytes,
+      maxOpenFiles: options.openFilesMax ?? 1000,
     });
     const mark = await readDirectoryMark(path);
     await level.open();
@@ -172,10 +177,16 @@ class LsmEngine implements StorageEngine {
   async #clear({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
     this.#state.check();
     try {
-      await this.#level.clear({ gte: from, lt: to });
+      await withBriefSnapshot(this.#level, (snapshot) => this.#level.clear({ gte: from, lt: to, snapshot }));
     } catch (cause) {
       throw this.#state.fail(cause, 'writing to');
     }
+  }
+
+  #iterator(options: IteratorOptions<Uint8Array, Uint8Array>): Iterator<unknown, Uint8Array, Uint8Array> {
+    return withBriefSnapshot(this.#level, (snapshot) =>
+      this.#level.iterator({ ...options, highWaterMarkBytes: pageBytes, snapshot }),
+    );
   }
 
   async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
@@ -183,14 +194,7 @@ class LsmEngine implements StorageEngine {
     const { from, to, limit = -1, keysOnly = false, reverse = false } = range;
     // If the values aren't needed, the cheapest option is to have them returned as empty strings.
     const what = keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true };
-    const iterator = this.#level.iterator({
-      ...what,
-      gte: from,
-      lt: to,
-      limit,
-      reverse,
-      highWaterMarkBytes: pageBytes,
-    });
+    const iterator = this.#iterator({ ...what, gte: from, lt: to, limit, reverse });
     try {
       for (;;) {
         // LevelDB ends a page early when its values are large.
@@ -216,7 +220,7 @@ class LsmEngine implements StorageEngine {
     this.#state.check();
     const [first, last] = [ranges[0], ranges.at(-1)];
     if (first === undefined || last === undefined) return;
-    const iterator = this.#level.iterator({ gte: first.from, lt: last.to, highWaterMarkBytes: pageBytes });
+    const iterator = this.#iterator({ gte: first.from, lt: last.to });
     try {
       let size = Math.min(entriesPerPage, expected);
       for (let at = 0; at < ranges.length; ) {
