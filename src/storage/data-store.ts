@@ -47,6 +47,8 @@ export interface DataStore {
   readonly quarantinedAt: string | undefined;
   /** True if a torn batch at the end of the log was dropped at startup. See `StorageEngine.tailDropped`. */
   readonly tailDropped: boolean;
+  /** The number of keys that a `StaleReadRepair` rewrote at startup, or `undefined` if none ran. */
+  readonly misorderedKeys: number | undefined;
   /** The first write error. After it, no write is stored or acknowledged. */
   readonly failure: EngineError | undefined;
   readonly queuedBytes: number;
@@ -122,16 +124,24 @@ async function openStores(
   const records = new RecordStore(shared);
   const hints = await openHintStore(shared, { bytesMax: options.hintBytesMax });
   const tombstones = await openTombstoneStore(shared);
+  const trees = new TreeStore(shared);
+  if (engine.staleReadRepair !== undefined) {
+    // A record that was built on a stale read may lack dots that this store has issued, and its write left a wrong hash in the tree.
+    await identity.epochs.raiseFloor();
+    await trees.removeAll();
+    await engine.staleReadRepair.finish();
+  }
   return {
     identity,
     records,
     hints,
-    trees: new TreeStore(shared),
+    trees,
     tombstones,
     comparisons: new ExchangeStore(shared),
     promises,
     quarantinedAt,
     tailDropped: engine.tailDropped,
+    misorderedKeys: engine.staleReadRepair?.keys,
     get failure() {
       return commit.failure;
     },

@@ -40,6 +40,14 @@ export interface DirectoryMark {
   settle(): Promise<void>;
 }
 
+/** The engine's repair of a store in which an earlier release may have read overwritten values. */
+export interface StaleReadRepair {
+  /** The number of keys that the engine rewrote. Compactions erase the evidence, so 0 doesn't prove that no read was stale. */
+  readonly keys: number;
+  /** Call this once nothing on disk depends on those reads. Until then, every start repeats the repair. Rejects with EngineError. */
+  finish(): Promise<void>;
+}
+
 export interface StorageEngine {
   readonly kind: EngineKind;
   /** Absent if the engine has no directory. */
@@ -50,6 +58,7 @@ export interface StorageEngine {
    * example, identity-store.ts raises the epoch floor.
    */
   readonly tailDropped: boolean;
+  readonly staleReadRepair?: StaleReadRepair | undefined;
   /** Returns the latest value of the key, or `undefined`. The caller owns the returned bytes. Throws EngineError. */
   get(key: Uint8Array): Uint8Array | undefined;
   /**

@@ -9,6 +9,9 @@
  * `mergeRecords` is commutative, associative and idempotent, and its result descends from both arguments, so replicas converge.
  * They always exchange whole records, because a lone version would leave a gap in the clock and silently discard a value (I3).
  *
+ * Before release 0.4.0, a stale read from the `lsm` engine could make a replica reuse a dot and violate I2. If two versions have the
+ * same dot, a merge keeps the later one, so that those replicas converge too.
+ *
  * See `closed-epochs.ts` for clock compaction, and `request-memory.ts` for the duplicate versions that retries create.
  */
 
@@ -166,7 +169,9 @@ export function siblingsIncluding(record: VersionedRecord, written: Dot): number
 function survivors(a: VersionedRecord, b: VersionedRecord): Version[] {
   const kept = a.versions.filter((version) => holds(b, version.dot) || !covers(b.clock, version.dot));
   for (const version of b.versions) {
-    if (!holds(a, version.dot) && !covers(a.clock, version.dot)) kept.push(version);
+    const at = kept.findIndex(({ dot }) => sameDot(dot, version.dot));
+    if (at < 0 && !covers(a.clock, version.dot)) kept.push(version);
+    else if (at >= 0 && version.writtenAt > (kept[at] as Version).writtenAt) kept[at] = version;
   }
   return sortByDot(kept);
 }
@@ -200,7 +205,7 @@ function sortByDot(versions: Version[]): Version[] {
 
 function sameVersions(a: readonly Version[], b: readonly Version[]): boolean {
   return (
-    a.length === b.length && a.every((version, index) => sameDot(version.dot, (b[index] as Version).dot))
+    a.length === b.length && a.every((version, index) => compareWritten(version, b[index] as Version) === 0)
   );
 }
 

@@ -13,14 +13,18 @@ export type DotStore<Entry extends Dot = Dot> = readonly Entry[];
 
 export const noDots: readonly never[] = [];
 
-/** Keeps an entry if both sides have it, or if the other side has not seen it. */
+/**
+ * Keeps an entry if both sides have it, or if the other side has not seen it. Entries that hold a value need `isPreferred`, which
+ * chooses between two values under a reused dot (see causality/record.ts).
+ */
 export function mergeDots<Entry extends Dot>(
   a: DotStore<Entry>,
   b: DotStore<Entry>,
   clocks: Clocks,
+  isPreferred?: (entry: Entry, other: Entry) => boolean,
 ): DotStore<Entry> {
   return mergeSorted(a, b, compareDots, (x, y) => {
-    if (x !== undefined && y !== undefined) return x;
+    if (x !== undefined && y !== undefined) return isPreferred?.(y, x) ? y : x;
     if (x !== undefined) return covers(clocks.b, x) ? undefined : x;
     return covers(clocks.a, y as Entry) ? undefined : y;
   });

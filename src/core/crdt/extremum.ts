@@ -26,7 +26,7 @@ function extremum(isBetter: (a: bigint, b: bigint) => boolean): Extremum {
     keepsRemoved: false,
 
     merge(a: DotStore<Candidate>, b: DotStore<Candidate>, clocks: Clocks): DotStore<Candidate> {
-      return mergeDots(a, b, clocks);
+      return mergeDots(a, b, clocks, (x, y) => isBetter(x.value, y.value));
     },
 
     change(candidates: DotStore<Candidate>, value: bigint, { dot }: Write): DotStore<Candidate> {

@@ -19,7 +19,7 @@ export const lwwRegister: DataType<DotStore<Assignment>, Uint8Array, Uint8Array>
   keepsRemoved: false,
 
   merge(a: DotStore<Assignment>, b: DotStore<Assignment>, clocks: Clocks): DotStore<Assignment> {
-    return mergeDots(a, b, clocks);
+    return mergeDots(a, b, clocks, (x, y) => x.writtenAt > y.writtenAt);
   },
 
   change(_: DotStore<Assignment>, value: Uint8Array, { dot, writtenAt }: Write): DotStore<Assignment> {

@@ -12,6 +12,7 @@ import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { leavesPerPartition, PartitionTree, treeHashBytes } from '../../core/repair/merkle-tree.ts';
 import type { StorageEngine } from '../engine.ts';
 import type { GroupCommit } from '../engines/group-commit.ts';
+import { removeRange } from '../remove-range.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 
 export interface TreeStoreDependencies {
@@ -64,6 +65,12 @@ export class TreeStore {
   /** Durably removes a partition's trees. Rejects with EngineError. */
   remove(partition: PartitionId): Promise<void> {
     return this.#deps.commit.write({ kind: 'delete', key: engineKeyOf(partition) }, { sync: true });
+  }
+
+  /** Durably removes the trees of every partition. Rejects with EngineError. */
+  async removeAll(): Promise<void> {
+    await removeRange(this.#deps, allTrees);
+    await this.flush();
   }
 
   /** Makes all previously queued writes durable. Rejects with EngineError. */

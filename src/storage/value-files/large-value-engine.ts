@@ -13,6 +13,7 @@ import type {
   EngineOperation,
   EntryBlock,
   KeyRange,
+  StaleReadRepair,
   StorageEngine,
 } from '../engine.ts';
 import { engineError, FailStop } from '../engines/engine-failure.ts';
@@ -57,6 +58,7 @@ export async function withLargeValues(lsm: Lsm, options: LargeValueOptions): Pro
 class LargeValueEngine implements StorageEngine {
   readonly kind: EngineKind;
   readonly tailDropped: boolean;
+  readonly staleReadRepair: StaleReadRepair | undefined;
   readonly mark?: DirectoryMark;
   readonly #lsm: Lsm;
   readonly #files: ValueFiles;
@@ -76,6 +78,7 @@ class LargeValueEngine implements StorageEngine {
   constructor(lsm: Lsm, files: ValueFiles, options: OpenedOptions) {
     this.kind = lsm.kind;
     this.tailDropped = lsm.tailDropped;
+    this.staleReadRepair = lsm.staleReadRepair;
     if (lsm.mark !== undefined) this.mark = lsm.mark;
     this.#lsm = lsm;
     this.#files = files;

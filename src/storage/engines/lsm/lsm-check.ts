@@ -7,8 +7,15 @@ import { readdir, readFile, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { corruptError } from '../engine-failure.ts';
 import { readLog } from './lsm-log.ts';
-import { liveFilesIn } from './lsm-manifest.ts';
+import { type LiveTable, liveFilesIn } from './lsm-manifest.ts';
 import { tableCorruption } from './lsm-table.ts';
+
+/** The files that LevelDB will read when it opens the database. */
+export interface LsmFiles {
+  readonly tables: readonly LiveTable[];
+  readonly logNames: readonly string[];
+  readonly tailDropped: boolean;
+}
 
 /**
  * Throws EngineError `damaged` if a file is missing or unreadable. With `tables`, also verifies every table block's checksum.
@@ -17,14 +24,14 @@ import { tableCorruption } from './lsm-table.ts';
 export async function checkLsmFiles(
   folder: string,
   options: { readonly tables: boolean },
-): Promise<{ readonly tailDropped: boolean }> {
+): Promise<LsmFiles> {
   const names = new Set(await readdir(folder).catch(() => []));
   if (!names.has('CURRENT')) {
     // Without CURRENT, LevelDB would create an empty store over any existing data files. A crash during the very first start can
     // also leave CURRENT missing, but in that case there are no data files.
     const data = [...names].find((name) => /\.(log|ldb|sst)$/.test(name));
     if (data !== undefined) throw corruptError(folder, `${data} exists but the CURRENT file is missing`);
-    return { tailDropped: false };
+    return { tables: [], logNames: [], tailDropped: false };
   }
   const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
   if (current === undefined || !names.has(current))
@@ -54,7 +61,7 @@ export async function checkLsmFiles(
     tailDropped ||= state !== 'whole';
   }
 
-  for (const [number, bytes] of live.tables) {
+  for (const { number, bytes } of live.tables.values()) {
     const name = [`${String(number).padStart(6, '0')}.ldb`, `${String(number).padStart(6, '0')}.sst`].find(
       (file) => names.has(file),
     );
@@ -65,5 +72,5 @@ export async function checkLsmFiles(
       table.length === bytes ? tableCorruption(table) : `${table.length} bytes long instead of ${bytes}`;
     if (corruption !== undefined) throw corruptError(join(folder, name), corruption);
   }
-  return { tailDropped };
+  return { tables: [...live.tables.values()], logNames, tailDropped };
 }

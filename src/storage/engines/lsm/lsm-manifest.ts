@@ -1,14 +1,23 @@
 /** Parses a LevelDB manifest, the list of edits that defines the live tables and logs. Format: db/version_edit.cc. */
 
-/** The size in bytes of each live table, by file number, and the oldest log that is still needed. */
+import { type KeyVersion, versionOf } from './lsm-table.ts';
+
+export interface LiveTable {
+  readonly number: number;
+  readonly level: number;
+  readonly bytes: number;
+  readonly smallest: KeyVersion;
+}
+
+/** The live tables, by file number, and the oldest log that is still needed. */
 export interface LiveFiles {
-  readonly tables: ReadonlyMap<number, number>;
+  readonly tables: ReadonlyMap<number, LiveTable>;
   readonly logNumber: number;
 }
 
 /** Applies all edits of a manifest. Returns `undefined` if an edit can't be parsed. */
 export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined {
-  const tables = new Map<number, number>();
+  const tables = new Map<number, LiveTable>();
   let logNumber = 0;
   for (const edit of edits) {
     let at = 0;
@@ -20,16 +29,17 @@ export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined
         if (byte < 128 || factor > 2 ** 56) return value;
       }
     };
-    const skipBytes = (): void => {
+    const takeBytes = (): Uint8Array => {
       const length = varint();
       at += length;
+      return edit.subarray(at - length, at);
     };
     // LevelDB encodes an edit's deletions before its additions, so applying the fields in order gives the same result as LevelDB.
     while (at < edit.length) {
       const tag = varint();
       switch (tag) {
         case 1: // comparator
-          skipBytes();
+          takeBytes();
           break;
         case 2:
           logNumber = varint();
@@ -41,7 +51,7 @@ export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined
           break;
         case 5: // compaction pointer: level, key
           varint();
-          skipBytes();
+          takeBytes();
           break;
         case 6: // deleted file: level, number
           varint();
@@ -49,11 +59,9 @@ export function liveFilesIn(edits: readonly Uint8Array[]): LiveFiles | undefined
           break;
         case 7: {
           // new file: level, number, size, smallest key, largest key
-          varint();
-          const number = varint();
-          tables.set(number, varint());
-          skipBytes();
-          skipBytes();
+          const [level, number, bytes] = [varint(), varint(), varint()];
+          tables.set(number, { number, level, bytes, smallest: versionOf(takeBytes()) });
+          takeBytes();
           break;
         }
         default:

@@ -1,10 +1,23 @@
 /**
- * Verifies a LevelDB table file: its blocks must be contiguous up to the footer and match their checksums. LevelDB never verifies
- * these checksums with the options that classic-level uses. Format: leveldb doc/table_format.md.
+ * Verifies and reads a LevelDB table file. Its blocks must be contiguous up to the footer and match their checksums. LevelDB never
+ * verifies these checksums with the options that classic-level uses. Format: leveldb doc/table_format.md.
  */
 
+import { assert } from '../../../core/assert.ts';
+import { compareBytes } from '../../../core/bytes.ts';
 import { maskedCrc32c } from './lsm-log.ts';
 import { snappyDecode } from './snappy-decode.ts';
+
+/** Identifies one write to a key. Later writes have higher sequence numbers. */
+export interface KeyVersion {
+  readonly key: Uint8Array;
+  readonly sequence: number;
+}
+
+export interface TableEntry extends KeyVersion {
+  /** `undefined` for a deletion. */
+  readonly value: Uint8Array | undefined;
+}
 
 interface BlockHandle {
   readonly offset: number;
@@ -38,6 +51,43 @@ export function tableCorruption(bytes: Uint8Array): string | undefined {
   return next === bytes.length - footerLength ? undefined : `a gap at byte ${next}`;
 }
 
+/** Yields the entries of a table that has passed `tableCorruption`, in the order of `compareVersions`. */
+export function* tableEntries(bytes: Uint8Array): Generator<TableEntry, undefined> {
+  const footer = new Reader(bytes.subarray(bytes.length - footerLength));
+  const [, index] = [footer.handle(), footer.handle()];
+  const handles = index && handlesIn(bytes, index);
+  assert(handles !== undefined, 'a verified table has an index');
+  for (const handle of handles) {
+    const reader = readBlock(bytes, handle);
+    assert(reader !== undefined, 'a block that matches its checksum is well formed');
+    let previous: Uint8Array = new Uint8Array(0);
+    while (!reader.atEnd) {
+      const shared = reader.varint() ?? 0;
+      const unshared = reader.varint() ?? 0;
+      const valueLength = reader.varint() ?? 0;
+      const internalKey = Buffer.concat([previous.subarray(0, shared), reader.take(unshared)]);
+      const { key, sequence } = versionOf(internalKey);
+      const value = reader.take(valueLength);
+      yield { key, sequence, value: internalKey[key.length] === 1 ? value : undefined };
+      previous = internalKey;
+    }
+  }
+}
+
+/** Decodes an internal key: the key, a type byte (1 for a put) and a 7-byte little-endian sequence number. */
+export function versionOf(internalKey: Uint8Array): KeyVersion {
+  const key = internalKey.subarray(0, -8);
+  let sequence = 0;
+  for (let at = internalKey.length - 1; at > key.length; at--)
+    sequence = sequence * 256 + (internalKey[at] as number);
+  return { key, sequence };
+}
+
+/** Sorts by key, and puts a key's newest version first. */
+export function compareVersions(a: KeyVersion, b: KeyVersion): number {
+  return compareBytes(a.key, b.key) || b.sequence - a.sequence;
+}
+
 function isIntact(bytes: Uint8Array, { offset, length }: BlockHandle): boolean {
   const end = offset + length;
   if (end + trailerLength > bytes.length - footerLength) return false;
@@ -47,21 +97,15 @@ function isIntact(bytes: Uint8Array, { offset, length }: BlockHandle): boolean {
 
 /** Returns the block handles in an index block, or `undefined` if the block is corrupt. */
 function handlesIn(bytes: Uint8Array, handle: BlockHandle): BlockHandle[] | undefined {
-  if (!isIntact(bytes, handle)) return undefined;
-  const stored = bytes.subarray(handle.offset, handle.offset + handle.length);
-  const block = bytes[handle.offset + handle.length] === 1 ? snappyDecode(stored) : stored;
-  if (block === undefined || block.length < 4) return undefined;
-  const restarts = new DataView(block.buffer, block.byteOffset + block.length - 4, 4).getUint32(0, true);
-  const entriesEnd = block.length - 4 - restarts * 4;
-  if (entriesEnd < 0) return undefined;
-  const reader = new Reader(block.subarray(0, entriesEnd));
+  const reader = isIntact(bytes, handle) ? readBlock(bytes, handle) : undefined;
+  if (reader === undefined) return undefined;
   const handles: BlockHandle[] = [];
   while (!reader.atEnd) {
     const shared = reader.varint();
     const unshared = reader.varint();
     const valueLength = reader.varint();
     if (shared === undefined || unshared === undefined || valueLength === undefined) return undefined;
-    reader.skip(unshared);
+    reader.take(unshared);
     const found = reader.handle();
     if (found === undefined) return undefined;
     handles.push(found);
@@ -69,7 +113,17 @@ function handlesIn(bytes: Uint8Array, handle: BlockHandle): BlockHandle[] | unde
   return handles;
 }
 
-class Reader {
+/** Returns a reader for a block's entries, or `undefined` if the block is malformed. */
+function readBlock(bytes: Uint8Array, handle: BlockHandle): Reader | undefined {
+  const stored = bytes.subarray(handle.offset, handle.offset + handle.length);
+  const block = bytes[handle.offset + handle.length] === 1 ? snappyDecode(stored) : stored;
+  if (block === undefined || block.length < 4) return undefined;
+  const restarts = new DataView(block.buffer, block.byteOffset + block.length - 4, 4).getUint32(0, true);
+  const entriesEnd = block.length - 4 - restarts * 4;
+  return entriesEnd < 0 ? undefined : new Reader(block.subarray(0, entriesEnd));
+}
+
+export class Reader {
   readonly #bytes: Uint8Array;
   #at = 0;
 
@@ -81,8 +135,9 @@ class Reader {
     return this.#at >= this.#bytes.length;
   }
 
-  skip(length: number): void {
+  take(length: number): Uint8Array {
     this.#at += length;
+    return this.#bytes.subarray(this.#at - length, this.#at);
   }
 
   handle(): BlockHandle | undefined {

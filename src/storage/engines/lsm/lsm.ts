@@ -21,12 +21,14 @@ import type {
   EngineOptions,
   EntryBlock,
   KeyRange,
+  StaleReadRepair,
   StorageEngine,
 } from '../../engine.ts';
 import { type LargeValueOptions, withLargeValues } from '../../value-files/large-value-engine.ts';
 import { engineError, FailStop } from '../engine-failure.ts';
 import { withBriefSnapshot } from './brief-snapshot.ts';
 import { checkLsmFiles } from './lsm-check.ts';
+import { applyRepair, planRepair } from './stale-read-repair.ts';
 
 /** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB). */
 const defaultMemory: EngineMemory = { blockCacheBytes: 8 * 2 ** 20, writeBufferBytes: 16 * 2 ** 20 };
@@ -89,7 +91,8 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     const folder = join(path, 'lsm');
     // Create the value directory first, or an interrupted first start would look like an earlier release's data directory.
     if (!existsSync(folder)) makeDirectory(valueFolder);
-    const { tailDropped } = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
+    const files = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
+    const rewrites = await planRepair(folder, files);
     // Remove LevelDB's old diagnostic log, which is rotated only at startup and can grow without limit.
     await rm(join(folder, 'LOG.old'), { force: true });
     const level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
@@ -103,8 +106,12 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     });
     const mark = await readDirectoryMark(path);
     await level.open();
+    const repair = await applyRepair(level, rewrites).catch(async (error) => {
+      await level.close();
+      throw error;
+    });
     const deletion = timers === undefined ? undefined : new DeferredDeletion(folder, timers);
-    return new LsmEngine(level, lock, path, { mark, tailDropped, deletion });
+    return new LsmEngine(level, lock, path, { mark, tailDropped: files.tailDropped, repair, deletion });
   } catch (cause) {
     // Report the original error, not a follow-on error from unlocking.
     await lock.release().catch(() => undefined);
@@ -116,6 +123,7 @@ class LsmEngine implements StorageEngine {
   readonly kind = 'lsm';
   readonly mark: DirectoryMark;
   readonly tailDropped: boolean;
+  readonly staleReadRepair: StaleReadRepair | undefined;
   readonly #level: ClassicLevel<Uint8Array, Uint8Array>;
   readonly #lock: DirectoryLock;
   readonly #path: string;
@@ -131,6 +139,7 @@ class LsmEngine implements StorageEngine {
     found: {
       readonly mark: DirectoryMark;
       readonly tailDropped: boolean;
+      readonly repair: StaleReadRepair | undefined;
       readonly deletion: DeferredDeletion | undefined;
     },
   ) {
@@ -141,6 +150,7 @@ class LsmEngine implements StorageEngine {
     this.#state = new FailStop(path);
     this.mark = found.mark;
     this.tailDropped = found.tailDropped;
+    this.staleReadRepair = found.repair;
     this.#deletion = found.deletion;
   }
 
