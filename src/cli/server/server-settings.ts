@@ -1,7 +1,6 @@
 /** Builds a validated configuration from the command line of `kindred server`. */
 
 import { readFileSync } from 'node:fs';
-import { totalmem } from 'node:os';
 import { type Command, Option } from 'commander';
 import { ConfigError } from '../../config/config-error.ts';
 import { type ConfigFile, decodeConfigFile } from '../../config/config-file.ts';
@@ -15,6 +14,7 @@ import {
 import { collect } from '../client/request-options.ts';
 import { expandHome, resolveDataPath } from '../home-path.ts';
 import type { Terminal } from '../output/terminal.ts';
+import { availableMemory } from './available-memory.ts';
 
 export interface ServerFlags {
   readonly config?: string;
@@ -111,7 +111,7 @@ export function loadConfig(
     flags: configFlags(flags),
     terminal: terminal.outIsTerminal,
     resolvePath: resolveDataPath,
-    memory: { machineBytes: totalmem(), containerBytes: process.constrainedMemory(), nodes },
+    memory: availableMemory(nodes),
   });
 }
 
