@@ -2,6 +2,11 @@
 
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
+import { mkdtempDisposable } from 'node:fs/promises';
+import { createServer } from 'node:http';
+import { createServer as createHttp2Server } from 'node:http2';
+import type { AddressInfo } from 'node:net';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { OTLPTraceExporter } from '@opentelemetry/exporter-trace-otlp-proto';
@@ -88,6 +93,55 @@ test.skipIf(!hasReceiver)(
 `);
   },
 );
+
+/** Starts a node that exports over gRPC, and gives it a span to export. */
+async function exportOverGrpc(environment: Record<string, string>): Promise<RealNode> {
+  const cluster = await RealCluster.start({
+    nodes: 1,
+    engine: 'memory',
+    program: join(root, 'src/main.ts'),
+    of: () => ({
+      environment: { ...environment, OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc', OTEL_BSP_SCHEDULE_DELAY: '20' },
+    }),
+  });
+  onTestFinished(() => cluster[Symbol.asyncDispose]());
+  const node = cluster.nodes[0] as RealNode;
+  await put(node);
+  return node;
+}
+
+test('a node exports over gRPC to a Unix socket, without timeouts', async () => {
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'kindred-otlp-'));
+  const socket = join(folder.path, 'socket');
+  const paths: string[] = [];
+  const collector = createHttp2Server(({ url }) => paths.push(url)).listen(socket);
+  onTestFinished(() => void collector.close());
+  const node = await exportOverGrpc({
+    OTEL_EXPORTER_OTLP_ENDPOINT: `unix://${socket}`,
+    OTEL_EXPORTER_OTLP_INSECURE: 'true',
+    OTEL_EXPORTER_OTLP_TIMEOUT: '0',
+    OTEL_BSP_EXPORT_TIMEOUT: '0',
+  });
+  expect(node.log).not.toContain('OTEL_');
+  await expect.poll(() => paths[0]).toContain('TraceService/Export');
+});
+
+test('a node exports over gRPC to port 80 without TLS', async () => {
+  // Listening on port 80 requires privileges, so a proxy reports where the node connects.
+  const proxy = createServer().listen(0, '127.0.0.1');
+  onTestFinished(() => void proxy.close());
+  await once(proxy, 'listening');
+  const connected = once(proxy, 'connect');
+  await exportOverGrpc({
+    OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector.invalid:80',
+    grpc_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+  });
+  const [request, socket] = await connected;
+  onTestFinished(() => void socket.destroy());
+  expect(request.url).toBe('collector.invalid:80');
+  socket.write('HTTP/1.1 200 OK\r\n\r\n');
+  expect(String(await once(socket, 'data'))).toContain('PRI * HTTP/2.0');
+});
 
 test('a node flushes its spans when it stops, and a hanging collector does not keep it running', async () => {
   using receiver = await startJsonReceiver(true);

@@ -1,5 +1,6 @@
 /** Exports spans over OTLP in batches. Import this module only if tracing is on, because it loads the OpenTelemetry SDK. */
 
+import { type ChannelCredentials, credentials } from '@grpc/grpc-js';
 import { DiagLogLevel, diag } from '@opentelemetry/api';
 import { setGlobalErrorHandler } from '@opentelemetry/core';
 import {
@@ -40,6 +41,8 @@ export async function exportSpans(
   const throttle = new LogThrottle(warningIntervalMs);
   let isRunning = false;
   const warn = (message: string): void => {
+    // The SDK complains about a timeout of 0 even though `timeoutMillis` overrides it.
+    if (options.timeoutMillis !== undefined && message.includes('_TIMEOUT is invalid')) return;
     if (!isRunning || throttle.allows('sdk', env.clock.monotonicMs())) log.warn(`OpenTelemetry: ${message}`);
   };
   // The SDK reports a malformed OTEL_RESOURCE_ATTRIBUTES only at the debug level.
@@ -85,15 +88,25 @@ export async function exportSpans(
   return { tracer, close };
 }
 
-async function exporterOf({ protocol }: TracingOptions): Promise<SpanExporter> {
+async function exporterOf({ protocol, endpoint, timeoutMillis }: TracingOptions): Promise<SpanExporter> {
+  const config = timeoutMillis === undefined ? {} : { timeoutMillis };
   switch (protocol) {
     case 'http/protobuf':
-      return new (await import('@opentelemetry/exporter-trace-otlp-proto')).OTLPTraceExporter();
+      return new (await import('@opentelemetry/exporter-trace-otlp-proto')).OTLPTraceExporter(config);
     case 'http/json':
-      return new (await import('@opentelemetry/exporter-trace-otlp-http')).OTLPTraceExporter();
+      return new (await import('@opentelemetry/exporter-trace-otlp-http')).OTLPTraceExporter(config);
     case 'grpc':
-      return new (await import('@opentelemetry/exporter-trace-otlp-grpc')).OTLPTraceExporter();
+      return new (await import('@opentelemetry/exporter-trace-otlp-grpc')).OTLPTraceExporter({
+        ...config,
+        ...keepPort80(endpoint),
+      });
   }
+}
+
+/** The gRPC exporter drops the port from `http://host:80`, and then connects to port 443. It keeps the port if there is no scheme. */
+function keepPort80(endpoint = ''): { url?: string; credentials?: ChannelCredentials } {
+  const url = /^http:\/\/([^/]+:80)(?:\/|$)/.exec(endpoint)?.[1];
+  return url === undefined ? {} : { url, credentials: credentials.createInsecure() };
 }
 
 function resourceOf({ node, clusterId, version }: ExportOptions): Resource {

@@ -14,6 +14,7 @@ test.each<[Variables, boolean]>([
   [on, true],
   [{ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'https://collector.invalid/v1/traces' }, true],
   [{ OTEL_EXPORTER_OTLP_ENDPOINT: 'collector.invalid:4317', OTEL_EXPORTER_OTLP_PROTOCOL: 'grpc' }, true],
+  [{ ...on, OTEL_PROPAGATORS: 'tracecontext, Baggage' }, true],
   [{ OTEL_TRACES_EXPORTER: 'otlp' }, true],
   [{ ...on, OTEL_TRACES_EXPORTER: 'none' }, false],
   [{ ...on, OTEL_SDK_DISABLED: 'TRUE' }, false],
@@ -45,10 +46,31 @@ test.each([
   ['OTEL_TRACES_SAMPLER_ARG', '1%'],
   ['OTEL_BSP_MAX_EXPORT_BATCH_SIZE', '0'],
   ['OTEL_BSP_SCHEDULE_DELAY', '5s'],
+  ['OTEL_PROPAGATORS', 'tracecontext,b3'],
+  ['OTEL_PROPAGATORS', 'none'],
 ])('warns about %s=%s, and uses the default', (name, value) => {
   expect(read({ ...on, OTEL_TRACES_SAMPLER: 'parentbased_traceidratio', [name]: value })).toEqual({
     options: read(on).options,
     warnings: [expect.stringContaining(name)],
+  });
+});
+
+test('a timeout of 0 means no limit', () => {
+  expect(read({ ...on, OTEL_BSP_EXPORT_TIMEOUT: '0', OTEL_EXPORTER_OTLP_TIMEOUT: '0' })).toMatchObject({
+    options: { timeoutMillis: 2 ** 31 - 1, batching: { exportTimeoutMillis: 2 ** 31 - 1 } },
+    warnings: [],
+  });
+});
+
+test.each([
+  ['grpc', 'unix:///run/otel.sock', true],
+  ['grpc', 'unix:/run/otel.sock', false],
+  ['grpc', 'unix://otel.sock', false],
+  ['http/protobuf', 'unix:///run/otel.sock', false],
+])('over %s, %s is a valid endpoint: %s', (protocol, endpoint, isValid) => {
+  expect(read({ OTEL_EXPORTER_OTLP_PROTOCOL: protocol, OTEL_EXPORTER_OTLP_ENDPOINT: endpoint })).toEqual({
+    options: isValid ? expect.anything() : undefined,
+    warnings: isValid ? [] : [expect.stringContaining('not a valid URL')],
   });
 });
 

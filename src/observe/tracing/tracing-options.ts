@@ -24,6 +24,9 @@ export interface Sampling {
 
 export interface TracingOptions {
   readonly protocol: (typeof protocols)[number];
+  readonly endpoint: string | undefined;
+  /** Overrides the timeout that the exporter reads itself. */
+  readonly timeoutMillis: number | undefined;
   readonly sampling: Sampling;
   readonly batching: {
     readonly scheduledDelayMillis: number;
@@ -42,10 +45,7 @@ export function tracingOptions(
   if (read.choice('OTEL_SDK_DISABLED', ['false', 'true']) === 'true') return undefined;
   const endpointName = read.exporterName('ENDPOINT');
   const endpoint = read.text(endpointName);
-  const exporters = read
-    .text('OTEL_TRACES_EXPORTER')
-    ?.toLowerCase()
-    .split(/\s*,\s*/);
+  const exporters = read.list('OTEL_TRACES_EXPORTER');
   const unsupported = exporters?.find((name) => name !== 'otlp' && name !== 'none');
   if (unsupported !== undefined)
     warn(`ignoring "${unsupported}" in OTEL_TRACES_EXPORTER: Kindred supports only otlp and none`);
@@ -58,12 +58,20 @@ export function tracingOptions(
     );
     return undefined;
   }
+  // A node calls no other service for a request, so it has nowhere to send baggage.
+  if (read.list('OTEL_PROPAGATORS')?.some((name) => name !== 'tracecontext' && name !== 'baggage'))
+    warn(
+      'ignoring OTEL_PROPAGATORS: Kindred always uses W3C Trace Context, so callers must send a traceparent header',
+    );
+  // A timeout of 0 means no limit. The SDK doesn't support that, so it gets the longest delay that a timer accepts.
   return {
     protocol,
+    endpoint,
+    timeoutMillis: read.text(read.exporterName('TIMEOUT')) === '0' ? countMax : undefined,
     sampling: samplingOf(read),
     batching: {
       scheduledDelayMillis: read.count('OTEL_BSP_SCHEDULE_DELAY', 5_000, 0),
-      exportTimeoutMillis: read.count('OTEL_BSP_EXPORT_TIMEOUT', 30_000, 1),
+      exportTimeoutMillis: read.count('OTEL_BSP_EXPORT_TIMEOUT', 30_000, 0) || countMax,
       maxQueueSize: read.count('OTEL_BSP_MAX_QUEUE_SIZE', 2_048, 1),
       maxExportBatchSize: read.count('OTEL_BSP_MAX_EXPORT_BATCH_SIZE', 512, 1),
     },
@@ -71,6 +79,7 @@ export function tracingOptions(
 }
 
 function isEndpoint(text: string, protocol: TracingOptions['protocol']): boolean {
+  if (text.startsWith('unix:/')) return protocol === 'grpc' && text.startsWith('unix:///');
   // A gRPC endpoint may omit the scheme.
   const url = protocol === 'grpc' && !text.includes('://') ? `https://${text}` : text;
   return /^https?:\/\//.test(url) && URL.canParse(url);
@@ -98,6 +107,12 @@ class VariableReader {
   /** An empty variable counts as unset. */
   text(name: string): string | undefined {
     return this.#variables[name]?.trim() || undefined;
+  }
+
+  list(name: string): string[] | undefined {
+    return this.text(name)
+      ?.toLowerCase()
+      .split(/\s*,\s*/);
   }
 
   /** Returns the name of an exporter variable. The variant for traces takes precedence over the general one. */
