@@ -5,9 +5,7 @@ name: kindred
 
 x-node: &node
   image: kindred:0.4.0
-  build:
-    context: ..
-    dockerfile: deploy/Dockerfile
+  pull_policy: never
   environment:
     KINDRED_CLUSTER_ID: compose
     # Each service name is also its host name.
@@ -25,6 +23,10 @@ x-node: &node
 services:
   n1:
     <<: *node
+    # Only one service builds the image, because parallel builds of the same tag can collide.
+    build:
+      context: ..
+      dockerfile: deploy/Dockerfile
     command: [server, --node, n1]
     ports: ['127.0.0.1:7400:7400', '127.0.0.1:7600:7600']
     volumes: ['n1:/var/lib/kindred']

@@ -13,6 +13,8 @@ import { configurationOf, imageSettings, parseDeployed, readDeployed } from './t
 
 interface Service {
   readonly image: string;
+  readonly build?: unknown;
+  readonly pull_policy?: string;
   readonly command: readonly string[];
   readonly environment: Readonly<Record<string, string>>;
   readonly ports: readonly string[];
@@ -35,6 +37,11 @@ test("the Dockerfile refers to existing files and to the package's version", () 
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   for (const service of Object.values(services)) expect(service.image).toBe(`kindred:${version}`);
   expect(readDeployed('Dockerfile')).toContain(`kindred:${version}`);
+});
+
+test('one service builds the image, and no service pulls it', () => {
+  expect(Object.values(services).filter(({ build }) => build !== undefined)).toHaveLength(1);
+  for (const service of Object.values(services)) expect(service.pull_policy).toBe('never');
 });
 
 test('the files that the image admits are enough to build the package', { tags: 'slow' }, async () => {
