@@ -12,22 +12,32 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The proto is compared with the last release and with main.
+          # The compatibility checks read earlier releases from the history.
           fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
           node-version: 20
           cache: npm
+      # The toolchains are pinned, because new versions add warnings, which the clients' checks treat as errors.
       - uses: actions/setup-go@v5
         with:
-          go-version: stable
+          go-version: '1.26'
           cache: false
       - uses: actions/setup-python@v5
         with:
-          python-version: '3.12'
+          python-version: '3.11'
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
-          java-version: 21
-      # Rust is on the machine; rustup brings what clients/rust asks for.
+          java-version: 17
+      - name: Set up Rust
+        run: |
+          rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt --no-self-update
+          rustup default 1.95.0
+      # .ci/run installs Helm and a Kubernetes control plane with micromamba.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - name: Let the tests attach strace to running nodes
+        run: sudo sysctl kernel.yama.ptrace_scope=0
       - run: .ci/run
