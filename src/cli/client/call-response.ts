@@ -15,8 +15,8 @@ export interface CallEnd {
   readonly isRejected?: true;
 }
 
-/** Higher than gRPC's default of 4 MiB, because a key may hold 8 MiB of siblings. */
-export const RESPONSE_BYTES_MAX: number = 16 * 1024 * 1024;
+/** The size of the largest protobuf message. Replicas never reject a merge, so a lower limit could make a key unreadable. */
+export const RESPONSE_BYTES_MAX: number = 2 ** 31 - 1;
 
 /** See https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md. */
 const codeOfHttpStatus: ReadonlyMap<number, string> = new Map([

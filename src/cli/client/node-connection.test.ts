@@ -119,10 +119,19 @@ test('fails on a reset stream, a truncated response and an oversized response', 
     stream.end(frameMessage(hello).subarray(0, 7));
   });
   expect((await failureOf(cut.connection.call('/s/m', hello))).code).toBe('INTERNAL');
-  const long = await connectionTo((stream) => responseOk(stream, Buffer.alloc(17 * 1024 * 1024)));
+  const long = await connectionTo((stream) => {
+    stream.respond({});
+    stream.write(Uint8Array.of(0, 0x80, 0, 0, 0));
+  });
   const { code, message } = await failureOf(long.connection.call('/s/m', hello));
   expect(code).toBe('RESOURCE_EXHAUSTED');
-  expect(message).toBe('Received message larger than max (17825792 vs 16777216)');
+  expect(message).toBe('Received message larger than max (2147483648 vs 2147483647)');
+});
+
+test('receives the merged siblings of three full records', async () => {
+  const bytes = 24 * 1024 * 1024;
+  const { connection } = await connectionTo((stream) => responseOk(stream, Buffer.alloc(bytes)));
+  expect((await connection.call('/s/m', hello)).length).toBe(bytes);
 });
 
 test('times out and cancels the call if the server never responds', async () => {

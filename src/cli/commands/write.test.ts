@@ -103,7 +103,10 @@ test('rejects a value above the hard limit locally, and reports a request that g
   expect(there.json()).toMatchObject({ error: { reason: 'TOO_LARGE', outcome: 'not-applied' } });
   // With the client's own limit, the message refers to the response, so the write may have been applied.
   node.failure = () => {
-    throw new ServerError(Code.RESOURCE_EXHAUSTED, 'Received message larger than max (20000044 vs 16777216)');
+    throw new ServerError(
+      Code.RESOURCE_EXHAUSTED,
+      'Received message larger than max (3000000000 vs 2147483647)',
+    );
   };
   expect((await run(['put', 'k', 'v'])).code).toBe(3);
 });
