@@ -350,9 +350,10 @@ export class Peers {
 
   /** Never lowers the limits, because records that grew under a larger N remain. */
   #resize(limits: LinkLimits): void {
-    if (limits.frameBytesMax <= this.#limits.frameBytesMax) return;
-    this.#limits = limits;
-    const { queueBytesMax, messageBytesMax } = limits;
+    const raised = (name: keyof LinkLimits): number => Math.max(limits[name], this.#limits[name]);
+    const queueBytesMax = raised('queueBytesMax');
+    const messageBytesMax = raised('messageBytesMax');
+    this.#limits = { frameBytesMax: raised('frameBytesMax'), queueBytesMax, messageBytesMax };
     for (const { data, background } of this.#links.values())
       for (const link of [data, background]) link.resize({ queueBytesMax, callBytesMax: messageBytesMax });
     for (const server of this.#servers) server.resize({ replyBytesMax: messageBytesMax });

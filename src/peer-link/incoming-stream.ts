@@ -35,8 +35,8 @@ import type {
 import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
 
 /**
- * A peer is disconnected when its queued replies exceed `bytesInFlightMax` times this factor. The queue can grow beyond
- * `bytesInFlightMax` because error replies are always queued.
+ * A peer is disconnected when its queued replies exceed `bytesInFlightMax` times this factor, plus one reply of the largest size.
+ * The queue can grow beyond `bytesInFlightMax` because errors and the replies to writes are always queued.
  */
 const hardBoundFactor = 2;
 
@@ -319,7 +319,9 @@ export class IncomingStream {
     }
     // A small read request can produce a large reply, so check the limit again. Reads have no side effects, so they are the only
     // calls that can safely be rejected after running.
-    if (reply.$case === 'stored' && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
+    const isRead =
+      reply.$case === 'stored' || reply.$case === 'scannedPartition' || reply.$case === 'recordRange';
+    if (isRead && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
       this.#counters.overloaded++;
       reply = replicaError(
         ReplicaError_Kind.KIND_OVERLOADED,
@@ -330,7 +332,10 @@ export class IncomingStream {
     this.#replies.push({ id, reply });
     this.#replySizes.push(bytes);
     this.#replyBytesWaiting += bytes;
-    if (this.#replyBytesWaiting > this.#limits.bytesInFlightMax * hardBoundFactor) {
+    if (
+      this.#replyBytesWaiting >
+      this.#limits.bytesInFlightMax * hardBoundFactor + this.#limits.replyBytesMax
+    ) {
       this.#cutOff(`calls without reading the replies: ${this.#replyBytesWaiting} bytes are queued`);
       return;
     }

@@ -24,3 +24,12 @@ test('the limits grow with the largest N of both arrangements, but only in a clu
     queueBytesMax: frameBytesMax,
   });
 });
+
+test('a frame fits a full record from every member, up to 256 MiB, and the queue keeps its size', () => {
+  const limitsOf = (members: number) => {
+    const config = configOf(Array(members).fill(undefined), {});
+    return linkLimits(config, { present: config, change: undefined });
+  };
+  expect(limitsOf(9)).toMatchObject({ messageBytesMax: 80 * mib, queueBytesMax: limitsOf(3).queueBytesMax });
+  expect(limitsOf(40).frameBytesMax).toBe(256 * mib);
+});

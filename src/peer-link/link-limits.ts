@@ -1,6 +1,9 @@
 /**
  * The size limits of frames and queues between nodes. A frame must fit N + 1 records of the largest size. A cluster with regions
  * gains copies while it runs, so its nodes raise the configured limits to fit the largest N in the cluster map.
+ *
+ * At level ANY, every member can accept a full record of siblings while it is cut off, so frames also grow with the number of
+ * members. Queues don't have to, because an empty queue accepts a call of any size.
  */
 
 import type { Config } from '../config/config.ts';
@@ -8,6 +11,8 @@ import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 
 /** The number of bytes in each frame that are reserved for protocol overhead. */
 const envelopeBytes = 64 * 1024;
+/** The number of members never raises the frame limit above this size, which is the most that an operator can configure. */
+const membersBytesMax = 256 * 1024 * 1024;
 
 export interface LinkLimits {
   readonly frameBytesMax: number;
@@ -23,7 +28,8 @@ export function linkLimits(
   const buckets = [...present.buckets, ...(change?.other.buckets ?? [])];
   const largest = Math.max(0, ...buckets.map(({ copies, replication }) => (copies ? replication : 0)));
   const neededBytes = largest === 0 ? 0 : (largest + 1) * limits.recordBytesMax + envelopeBytes;
-  const frameBytesMax = Math.max(peers.frameBytesMax, neededBytes);
+  const membersBytes = (present.members.length + 1) * limits.recordBytesMax + envelopeBytes;
+  const frameBytesMax = Math.max(peers.frameBytesMax, neededBytes, Math.min(membersBytes, membersBytesMax));
   const queueBytesMax = Math.max(peers.queueBytesMax, neededBytes);
   return { frameBytesMax, messageBytesMax: frameBytesMax - envelopeBytes, queueBytesMax };
 }

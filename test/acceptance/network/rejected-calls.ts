@@ -225,6 +225,21 @@ export function rejectedCalls(name: string, { harness, listen, serve, link }: Ne
       expect(peer.connected).toBe(true);
     });
 
+    test('a record that is much larger than the reply queue is delivered', async () => {
+      const replica = new Replica();
+      replica.responding = false;
+      const { route } = await serve(replica, {}, { bytesInFlightMax: 10_000, replyBytesMax: 50_000 });
+      const peer = link(route.address);
+      await harness.until(() => peer.connected, 'the connection');
+      const outcomes: CallOutcome[] = [];
+      for (let i = 0; i < 2; i++) peer.call(read(i), 5_000, (outcome) => outcomes.push(outcome));
+      await harness.until(() => replica.asked.length === 2, 'the calls');
+      const value = { record: new Uint8Array(45_000), digest: new Uint8Array(8), found: true };
+      for (const respond of replica.responses) respond({ $case: 'stored', value });
+      await harness.until(() => outcomes.length === 2, 'the outcomes');
+      expect(errorKinds(outcomes)).toEqual(['reply', ReplicaError_Kind.KIND_OVERLOADED]);
+    });
+
     test('does not start an expired call', async () => {
       const replica = new Replica();
       const { route, server } = await serve(replica);
