@@ -1,5 +1,19 @@
+import { accessSync } from 'node:fs';
 import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { engineError } from '../engines/engine-failure.ts';
+
+/** Unlike `existsSync`, this throws EngineError if the disk fails, so that existing data is never taken to be absent. */
+export function pathExists(path: string): boolean {
+  try {
+    accessSync(path);
+    return true;
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException;
+    if (code === 'ENOENT' || code === 'ENOTDIR') return false;
+    throw engineError(cause, 'looking for', path);
+  }
+}
 
 /** Returns the total size of the files directly in `folder`, skipping any that compaction deletes concurrently. */
 export async function directorySizeBytes(folder: string): Promise<number> {

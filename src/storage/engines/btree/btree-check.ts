@@ -5,8 +5,10 @@
  * checksums catch any bit flips that preserve the key order. Format: mdb.c of LMDB 0.9.90 (data version 2), as shipped in lmdb-js.
  */
 
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import { readSync } from 'node:fs';
+import { type FileHandle, open, truncate } from 'node:fs/promises';
 import { compareBytes } from '../../../core/bytes.ts';
+import { pathExists } from '../../data-directory/directories.ts';
 import { corruptError } from '../engine-failure.ts';
 
 const headerLength = 24;
@@ -18,6 +20,10 @@ const bigData = 1;
 const bigDataLength = 24;
 const noRoot = -1;
 const depthMax = 32;
+/** The size of a new file, which has only the two meta pages, at the largest page size. */
+const newFileBytesMax = 2 * 65_536;
+/** The number of bytes to read before yielding to the event loop, so that the node keeps responding to liveness probes. */
+const bytesPerYield = 256 * 1024;
 
 interface Tree {
   readonly depth: number;
@@ -38,51 +44,46 @@ interface Meta {
 
 /** Throws EngineError `damaged` if the file is corrupt. With `pages: false`, checks only the meta pages. */
 export async function checkBtreeFile(path: string, options: { readonly pages: boolean }): Promise<void> {
-  const file = openIfThere(path);
-  if (file === undefined) return;
+  if (!pathExists(path)) return;
+  const file = await open(path, 'r');
   try {
-    if (fstatSync(file).size > 0) new BtreeCheck(file, path).run(options.pages);
+    const { size } = await file.stat();
+    // A power failure during the first start can leave a file of zeros. If the file is empty, LMDB initializes it again.
+    if (size <= newFileBytesMax && (await file.readFile()).every((byte) => byte === 0)) await truncate(path);
+    else await new BtreeCheck(file, path).run(options.pages);
   } finally {
-    closeSync(file);
-  }
-}
-
-function openIfThere(path: string): number | undefined {
-  try {
-    return openSync(path, 'r');
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
-    throw error;
+    await file.close();
   }
 }
 
 class BtreeCheck {
-  readonly #file: number;
+  readonly #file: FileHandle;
   readonly #path: string;
   #meta!: Meta;
   #used!: Uint8Array;
+  #bytesSinceYield = 0;
 
-  constructor(file: number, path: string) {
+  constructor(file: FileHandle, path: string) {
     this.#file = file;
     this.#path = path;
   }
 
-  run(pages: boolean): void {
-    this.#meta = this.#newestMeta();
+  async run(pages: boolean): Promise<void> {
+    this.#meta = await this.#newestMeta();
     if (!pages) return;
     this.#used = new Uint8Array(Math.ceil((this.#meta.lastPage + 1) / 8));
     this.#use(0);
     this.#use(1);
-    this.#walk('main', this.#meta.main, compareBytes, () => undefined);
+    await this.#walk('main', this.#meta.main, compareBytes, () => undefined);
     const lists: Buffer[] = [];
-    this.#walk('free-list', this.#meta.free, compareIntegers, (value) => lists.push(value));
+    await this.#walk('free-list', this.#meta.free, compareIntegers, (value) => lists.push(value));
     for (const list of lists) this.#useFreeList(list);
   }
 
-  #newestMeta(): Meta {
+  async #newestMeta(): Promise<Meta> {
     // Page 0 holds the page size, which is needed to locate page 1.
-    const first = this.#metaAt(0, 0);
-    const second = this.#metaAt(1, first.pageLength);
+    const first = await this.#metaAt(0, 0);
+    const second = await this.#metaAt(1, first.pageLength);
     const difference = Math.abs(first.transaction - second.transaction);
     // Transaction n writes meta page n mod 2, so the two transaction numbers are consecutive. In a new file, both are zero.
     const inTurn = difference === 1 && first.transaction % 2 === 0 && second.transaction % 2 === 1;
@@ -92,8 +93,8 @@ class BtreeCheck {
     return first.transaction > second.transaction ? first : second;
   }
 
-  #metaAt(index: number, offset: number): Meta {
-    const page = this.#read(offset, 192);
+  async #metaAt(index: number, offset: number): Promise<Meta> {
+    const page = await this.#read(offset, 192);
     const field = (at: number): number => this.#integer(page, headerLength + at);
     const pageLength = page.readUInt32LE(headerLength + 24);
     const sound =
@@ -128,31 +129,31 @@ class BtreeCheck {
   }
 
   /** Visits every entry of a tree in order and verifies the tree's counters. */
-  #walk(
+  async #walk(
     name: string,
     tree: Tree,
     compare: (a: Uint8Array, b: Uint8Array) => number,
     visit: (value: Buffer) => void,
-  ): void {
+  ): Promise<void> {
     let branchPages = 0;
     let leafPages = 0;
     let overflowPages = 0;
     let entries = 0;
     let previous: Buffer | undefined;
 
-    const page = (
+    const page = async (
       number: number,
       depth: number,
       lower: Buffer | undefined,
       upper: Buffer | undefined,
-    ): void => {
+    ): Promise<void> => {
       this.#use(number);
-      const bytes = this.#read(number * this.#meta.pageLength, this.#meta.pageLength);
+      const bytes = await this.#read(number * this.#meta.pageLength, this.#meta.pageLength);
       const isLeaf = depth === tree.depth;
       const { nodes } = this.#nodesOf(bytes, number, isLeaf);
       if (isLeaf) leafPages++;
       else branchPages++;
-      nodes.forEach((node, index) => {
+      for (const [index, node] of nodes.entries()) {
         const isLeast = !isLeaf && index === 0;
         // Searches ignore a branch's first key, because the first child holds everything below the second key.
         const key = isLeast ? lower : node.key;
@@ -166,8 +167,8 @@ class BtreeCheck {
             throw this.#corrupt(`a key in page ${number} is too large`);
         }
         if (!isLeaf) {
-          page(node.child, depth + 1, key, nodes[index + 1]?.key ?? upper);
-          return;
+          await page(node.child, depth + 1, key, nodes[index + 1]?.key ?? upper);
+          continue;
         }
         if (previous !== undefined && compare(previous, node.key) >= 0) {
           throw this.#corrupt(`keys out of order in page ${number}`);
@@ -176,18 +177,18 @@ class BtreeCheck {
         entries++;
         if (node.overflow === undefined) {
           visit(node.value);
-          return;
+          continue;
         }
         const { first, count } = node.overflow;
         overflowPages += count;
-        visit(this.#overflow(first, count, node.valueLength, number));
-      });
+        visit(await this.#overflow(first, count, node.valueLength, number));
+      }
     };
 
     if ((tree.root === noRoot) !== (tree.depth === 0) || tree.depth > depthMax) {
       throw this.#corrupt(`the ${name} tree has no root`);
     }
-    if (tree.root !== noRoot) page(tree.root, 1, undefined, undefined);
+    if (tree.root !== noRoot) await page(tree.root, 1, undefined, undefined);
     if (
       branchPages !== tree.branchPages ||
       leafPages !== tree.leafPages ||
@@ -245,14 +246,14 @@ class BtreeCheck {
     return { nodes };
   }
 
-  #overflow(first: number, count: number, length: number, from: number): Buffer {
+  async #overflow(first: number, count: number, length: number, from: number): Promise<Buffer> {
     const { pageLength, lastPage } = this.#meta;
     // A value may have more pages than it needs, because it may have overwritten a longer value in place.
     if (first + count - 1 > lastPage || count * pageLength < headerLength + length) {
       throw this.#corrupt(`page ${from} has a large value of the wrong length`);
     }
     for (let page = first; page < first + count; page++) this.#use(page);
-    const bytes = this.#read(first * pageLength, headerLength + length);
+    const bytes = await this.#read(first * pageLength, headerLength + length);
     const sound =
       this.#integer(bytes, 0) === first &&
       bytes.readUInt16LE(18) === pageFlags.overflow &&
@@ -290,11 +291,17 @@ class BtreeCheck {
     this.#used[page >> 3] = byte | mask;
   }
 
-  #read(offset: number, length: number): Buffer {
+  async #read(offset: number, length: number): Promise<Buffer> {
     const bytes = Buffer.alloc(length);
     let filled = 0;
+    this.#bytesSinceYield += length;
+    // Most reads are synchronous, because an asynchronous read of a cached page costs several times as much.
+    if (this.#bytesSinceYield >= bytesPerYield) {
+      this.#bytesSinceYield = 0;
+      filled = (await this.#file.read(bytes, 0, length, offset)).bytesRead;
+    }
     while (filled < length) {
-      const got = readSync(this.#file, bytes, filled, length - filled, offset + filled);
+      const got = readSync(this.#file.fd, bytes, filled, length - filled, offset + filled);
       if (got === 0) throw this.#corrupt('the file is truncated');
       filled += got;
     }
