@@ -3,43 +3,44 @@
  * has lost data.
  */
 
-import { readdir, readFile, truncate } from 'node:fs/promises';
+import { readdir, readFile, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
+import { pathExists } from '../../data-directory/directories.ts';
 import { corruptError } from '../engine-failure.ts';
 import { readLog } from './lsm-log.ts';
 import { type LiveTable, liveFilesIn } from './lsm-manifest.ts';
+import type { LoggedBatches } from './lsm-recovery.ts';
 import { tableCorruption } from './lsm-table.ts';
 
 /** The files that LevelDB will read when it opens the database. */
 export interface LsmFiles {
   readonly tables: readonly LiveTable[];
   readonly logNames: readonly string[];
+  /** True if LevelDB must create the store. */
+  readonly isNew: boolean;
+  /** True if the end of a log or of the manifest was unreadable and is discarded. */
   readonly tailDropped: boolean;
+  /** The logs that LevelDB must recover, oldest first. */
+  readonly logs: readonly LoggedBatches[];
 }
 
-/**
- * Throws EngineError `damaged` if a file is missing or unreadable. With `tables`, also verifies every table block's checksum.
- * `tailDropped` is true if a log ends in a torn entry, which LevelDB will drop, or if this function truncated a log at a hole.
- */
+/** Throws EngineError `damaged` if a file is missing or unreadable. With `tables`, also verifies every table block's checksum. */
 export async function checkLsmFiles(
   folder: string,
   options: { readonly tables: boolean },
 ): Promise<LsmFiles> {
-  const names = new Set(await readdir(folder).catch(() => []));
-  if (!names.has('CURRENT')) {
-    // Without CURRENT, LevelDB would create an empty store over any existing data files. A crash during the very first start can
-    // also leave CURRENT missing, but in that case there are no data files.
-    const data = [...names].find((name) => /\.(log|ldb|sst)$/.test(name));
-    if (data !== undefined) throw corruptError(folder, `${data} exists but the CURRENT file is missing`);
-    return { tables: [], logNames: [], tailDropped: false };
+  const names = new Set(pathExists(folder) ? await readdir(folder) : []);
+  if (await isNeverOpened(folder, names)) {
+    await rm(join(folder, 'CURRENT'), { force: true });
+    return { tables: [], logNames: [], isNew: true, tailDropped: false, logs: [] };
   }
+  if (!names.has('CURRENT')) throw corruptError(folder, 'data files exist but the CURRENT file is missing');
   const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
   if (current === undefined || !names.has(current))
     throw corruptError(folder, 'CURRENT does not point to an existing manifest');
 
   const manifest = readLog(await readFile(join(folder, current)));
-  const live =
-    manifest.state === 'damaged' || manifest.state === 'holed' ? undefined : liveFilesIn(manifest.entries);
+  const live = manifest.state === 'damaged' ? undefined : liveFilesIn(manifest.entries);
   if (live === undefined) throw corruptError(folder, `${current} has unreadable entries`);
 
   // The log that the manifest refers to must exist, because LevelDB deletes a log only after the manifest refers to a newer one. If
@@ -51,14 +52,16 @@ export async function checkLsmFiles(
   if (!logNames.some((name) => Number.parseInt(name, 10) === live.logNumber)) {
     throw corruptError(folder, `log ${live.logNumber}, which ${current} refers to, is missing`);
   }
-  let tailDropped = manifest.state === 'torn';
+  let tailDropped = manifest.state !== 'whole';
+  const logs: LoggedBatches[] = [];
   for (const name of logNames) {
-    const { state, end } = readLog(await readFile(join(folder, name)));
+    const { state, end, entries } = readLog(await readFile(join(folder, name)));
     if (state === 'damaged')
       throw corruptError(join(folder, name), 'entries in the middle of the log are unreadable');
     // Truncate at the hole, because LevelDB would otherwise skip it and apply the later entries.
     if (state === 'holed') await truncate(join(folder, name), end);
     tailDropped ||= state !== 'whole';
+    logs.push({ number: Number.parseInt(name, 10), batches: entries });
   }
 
   for (const { number, bytes } of live.tables.values()) {
@@ -72,5 +75,18 @@ export async function checkLsmFiles(
       table.length === bytes ? tableCorruption(table) : `${table.length} bytes long instead of ${bytes}`;
     if (corruption !== undefined) throw corruptError(join(folder, name), corruption);
   }
-  return { tables: [...live.tables.values()], logNames, tailDropped };
+  // LevelDB rejects a manifest whose last edit has an unwritten page. All files from before that edit exist, so it can be dropped.
+  if (manifest.state !== 'whole') await truncate(join(folder, current), manifest.end);
+  logs.sort((a, b) => a.number - b.number);
+  return { tables: [...live.tables.values()], logNames, isNew: false, tailDropped, logs };
+}
+
+/**
+ * Returns true if the folder is empty or was left by an interrupted first start. LevelDB's first manifest is never synced and refers
+ * to a log that never exists. LevelDB replaces that manifest before it accepts a write.
+ */
+async function isNeverOpened(folder: string, names: ReadonlySet<string>): Promise<boolean> {
+  for (const name of names)
+    if (/\.(log|ldb|sst)$/.test(name) && (await stat(join(folder, name))).size > 0) return false;
+  return !names.has('CURRENT') || (await readFile(join(folder, 'CURRENT'), 'latin1')) === 'MANIFEST-000001\n';
 }

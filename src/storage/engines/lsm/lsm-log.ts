@@ -9,7 +9,7 @@ import { crc32c } from '@node-rs/crc32';
  * The states of a log file:
  * - `whole`: every byte is valid.
  * - `torn`: the file ends inside an entry with nothing readable after it, as after a power failure.
- * - `holed`: a page of zeros precedes readable data. A power failure can cause this, because unsynced pages reach the disk in any
+ * - `holed`: an unwritten page precedes readable data. A power failure can cause this, because unsynced pages reach the disk in any
  *   order. Nothing from the hole onward was ever synced.
  * - `damaged`: any other unreadable data precedes readable data.
  */
@@ -88,16 +88,18 @@ function brokenState(bytes: Uint8Array, at: number): 'torn' | 'holed' | 'damaged
   for (let probe = at + 1; probe + headerLength <= bytes.length; probe++) {
     const blockEnd = Math.min(bytes.length, probe - (probe % blockLength) + blockLength);
     if (blockEnd - probe >= headerLength && fragmentEnd(bytes, probe, blockEnd) !== undefined)
-      return hasHole(bytes, at) ? 'holed' : 'damaged';
+      return hasHole(bytes, at, probe) ? 'holed' : 'damaged';
   }
   return 'torn';
 }
 
-/** Returns true if the fragment at `at` contains a page of zeros. A fragment never extends past its block. */
-function hasHole(bytes: Uint8Array, at: number): boolean {
-  const blockEnd = Math.min(bytes.length, at - (at % blockLength) + blockLength);
-  for (let page = Math.ceil(at / pageLength) * pageLength; page + pageLength <= blockEnd; page += pageLength)
-    if (bytes.subarray(page, page + pageLength).every((byte) => byte === 0)) return true;
+/**
+ * Returns true if a page of the unreadable bytes in [`from`, `to`) never reached the disk. Such a page is all zeros. The exception
+ * is the page that contains `from`, which still has the entries that were written before that offset.
+ */
+function hasHole(bytes: Uint8Array, from: number, to: number): boolean {
+  for (let page = from - (from % pageLength); page + pageLength <= to; page += pageLength)
+    if (bytes.subarray(Math.max(from, page), page + pageLength).every((byte) => byte === 0)) return true;
   return false;
 }
 

@@ -3,13 +3,12 @@
  * A write is a single append, which suits group commit, and reads of recent data do not touch the disk.
  */
 
-import { existsSync } from 'node:fs';
 import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ClassicLevel, type Iterator, type IteratorOptions } from 'classic-level';
+import { ClassicLevel } from 'classic-level';
 import { compareBytes } from '../../../core/bytes.ts';
 import { Semaphore } from '../../../env/async.ts';
-import { directorySizeBytes } from '../../data-directory/directories.ts';
+import { directorySizeBytes, pathExists } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
 import { makeDirectory } from '../../data-directory/make-directory.ts';
@@ -28,6 +27,8 @@ import { type LargeValueOptions, withLargeValues } from '../../value-files/large
 import { engineError, FailStop } from '../engine-failure.ts';
 import { withBriefSnapshot } from './brief-snapshot.ts';
 import { checkLsmFiles } from './lsm-check.ts';
+import { LsmIterator } from './lsm-iterator.ts';
+import { completeRecovery } from './lsm-recovery.ts';
 import { applyRepair, planRepair } from './stale-read-repair.ts';
 
 /** A larger write buffer means fewer, larger tables but a longer log replay at startup (about 100 ms for 16 MiB). */
@@ -39,8 +40,6 @@ const tableFileBytes = 8 * 2 ** 20;
 const entriesPerPage = 256;
 /** A seek costs as much as reading this many entries. */
 const entriesPerSeek = 16;
-/** The size limit for a page of entries. LevelDB ends a page early once it reaches this size. */
-const pageBytes = 64 * 1024;
 const noValue = new Uint8Array(0);
 
 /** The limit on concurrent range removals. Each occupies one of libuv's threads (four by default), which writes also need. */
@@ -74,8 +73,8 @@ export async function openLsmEngine(
 ): Promise<StorageEngine> {
   const folder = join(options.path, 'values');
   const lsm = await openLevel(options, folder);
-  if (!existsSync(folder)) return lsm;
   try {
+    if (!pathExists(folder)) return lsm;
     return await withLargeValues(lsm, { folder, timers: options.timers, ...large });
   } catch (error) {
     await lsm.close().catch(() => undefined);
@@ -87,16 +86,20 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
   const { path, memory = defaultMemory, random, timers } = options;
   const chance = random?.fraction() ?? 0.5;
   const lock = await lockDirectory(path);
+  let level: ClassicLevel<Uint8Array, Uint8Array> | undefined;
   try {
     const folder = join(path, 'lsm');
     // Create the value directory first, or an interrupted first start would look like an earlier release's data directory.
-    if (!existsSync(folder)) makeDirectory(valueFolder);
+    if (!pathExists(folder)) makeDirectory(valueFolder);
     const files = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
     const rewrites = await planRepair(folder, files);
     // Remove LevelDB's old diagnostic log, which is rotated only at startup and can grow without limit.
     await rm(join(folder, 'LOG.old'), { force: true });
-    const level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
+    const mark = await readDirectoryMark(path);
+    level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
       ...binary,
+      // LevelDB takes any error in looking up CURRENT to mean that there is no store, and would then delete all tables.
+      createIfMissing: files.isNew,
       // The size is randomized because flushing the buffer to a table delays writes. With equal sizes, all replicas of a key would
       // stall together and no quorum could respond.
       writeBufferSize: Math.round((0.5 + chance) * memory.writeBufferBytes),
@@ -104,16 +107,14 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
       maxFileSize: tableFileBytes,
       maxOpenFiles: options.openFilesMax ?? 1000,
     });
-    const mark = await readDirectoryMark(path);
     await level.open();
-    const repair = await applyRepair(level, rewrites).catch(async (error) => {
-      await level.close();
-      throw error;
-    });
+    await completeRecovery(level, files.logs);
+    const repair = await applyRepair(level, rewrites);
     const deletion = timers === undefined ? undefined : new DeferredDeletion(folder, timers);
     return new LsmEngine(level, lock, path, { mark, tailDropped: files.tailDropped, repair, deletion });
   } catch (cause) {
-    // Report the original error, not a follow-on error from unlocking.
+    // Report the original error, not a follow-on error from closing or unlocking.
+    await level?.close().catch(() => undefined);
     await lock.release().catch(() => undefined);
     throw engineError(cause, 'opening the store in', path);
   }
@@ -193,68 +194,37 @@ class LsmEngine implements StorageEngine {
     }
   }
 
-  #iterator(options: IteratorOptions<Uint8Array, Uint8Array>): Iterator<unknown, Uint8Array, Uint8Array> {
-    return withBriefSnapshot(this.#level, (snapshot) =>
-      this.#level.iterator({ ...options, highWaterMarkBytes: pageBytes, snapshot }),
-    );
-  }
-
-  async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
+  async *entries(range: KeyRange): AsyncIterable<Entry> {
     this.#state.check();
-    const { from, to, limit = -1, keysOnly = false, reverse = false } = range;
-    // If the values aren't needed, the cheapest option is to have them returned as empty strings.
-    const what = keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true };
-    const iterator = this.#iterator({ ...what, gte: from, lt: to, limit, reverse });
+    const { limit = Number.POSITIVE_INFINITY, keysOnly = false } = range;
+    const iterator = new LsmIterator(this.#level, range);
     try {
-      for (;;) {
-        // LevelDB ends a page early when its values are large.
-        const page = await iterator.nextv(entriesPerPage);
-        if (page.length === 0) return;
+      for await (const page of iterator.checked(readPages(iterator, limit), entriesPerPage)) {
         for (const entry of page) {
           this.#state.check();
           yield keysOnly ? [entry[0], noValue] : entry;
         }
       }
+      this.#state.check();
     } catch (cause) {
       this.#state.check();
       throw engineError(cause, 'reading from', this.#path);
-    } finally {
-      await iterator.close();
     }
   }
 
-  /**
-   * Uses one iterator for all ranges. It either reads through the gap between two ranges or seeks past it, whichever is cheaper.
-   */
   async *blocks(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]> {
     this.#state.check();
     const [first, last] = [ranges[0], ranges.at(-1)];
     if (first === undefined || last === undefined) return;
-    const iterator = this.#iterator({ gte: first.from, lt: last.to });
+    const iterator = new LsmIterator(this.#level, { from: first.from, to: last.to });
     try {
-      let size = Math.min(entriesPerPage, expected);
-      for (let at = 0; at < ranges.length; ) {
-        const page = await iterator.nextv(size);
+      for await (const blocks of iterator.checked(readBlocks(iterator, ranges, expected), expected)) {
         this.#state.check();
-        const end = page.at(-1)?.[0];
-        if (end === undefined) return;
-        const { blocks, next } = divided(page, ranges, at);
-        if (blocks.length > 0) yield blocks;
-        const wanted = ranges[next];
-        if (wanted === undefined) return;
-        const found = blocks.reduce((sum, { entries }) => sum + entries.length, 0);
-        const isFarAway = page.length > entriesPerSeek * (next - at) || size < entriesPerSeek;
-        if (isFarAway && compareBytes(end, wanted.from) < 0) {
-          iterator.seek(wanted.from);
-          size = Math.min(entriesPerPage, found + 1);
-        } else size = Math.min(entriesPerPage, size * 4);
-        at = next;
+        yield blocks;
       }
     } catch (cause) {
       this.#state.check();
       throw engineError(cause, 'reading from', this.#path);
-    } finally {
-      await iterator.close();
     }
   }
 
@@ -310,6 +280,40 @@ class LsmEngine implements StorageEngine {
 }
 
 type Entry = readonly [Uint8Array, Uint8Array];
+
+async function* readPages(iterator: LsmIterator, limit: number): AsyncIterable<readonly Entry[]> {
+  for (let left = limit; left > 0; ) {
+    const page = await iterator.nextPage(Math.min(entriesPerPage, left));
+    if (page.length === 0) return;
+    left -= page.length;
+    yield page;
+  }
+}
+
+/** Uses one iterator for all ranges. It either reads through the gap between two ranges or seeks past it, whichever is cheaper. */
+async function* readBlocks(
+  iterator: LsmIterator,
+  ranges: readonly KeyRange[],
+  expected: number,
+): AsyncIterable<readonly EntryBlock[]> {
+  let size = Math.min(entriesPerPage, expected);
+  for (let at = 0; at < ranges.length; ) {
+    const page = await iterator.nextPage(size);
+    const end = page.at(-1)?.[0];
+    if (end === undefined) return;
+    const { blocks, next } = divided(page, ranges, at);
+    if (blocks.length > 0) yield blocks;
+    const wanted = ranges[next];
+    if (wanted === undefined) return;
+    const found = blocks.reduce((sum, { entries }) => sum + entries.length, 0);
+    const isFarAway = page.length > entriesPerSeek * (next - at) || size < entriesPerSeek;
+    if (isFarAway && compareBytes(end, wanted.from) < 0) {
+      iterator.seek(wanted.from);
+      size = Math.min(entriesPerPage, found + 1);
+    } else size = Math.min(entriesPerPage, size * 4);
+    at = next;
+  }
+}
 
 /** Splits a page of entries by range, starting with `ranges[at]`. `next` is the first range that may have more entries. */
 function divided(

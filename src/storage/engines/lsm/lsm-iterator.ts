@@ -1,0 +1,100 @@
+/**
+ * Reads a range from LevelDB without overlooking errors. A LevelDB iterator steps over a block that it can't read, so it omits the
+ * keys in that block or returns older versions of them. The iterator remembers the error, but classic-level reports it only at the
+ * end of the range. Before any entry is released, this class therefore moves to the end of the range, and later moves back.
+ */
+
+import type { ClassicLevel, Iterator } from 'classic-level';
+import { compareBytes } from '../../../core/bytes.ts';
+import type { KeyRange } from '../../engine.ts';
+import { withBriefSnapshot } from './brief-snapshot.ts';
+
+type Entry = readonly [Uint8Array, Uint8Array];
+
+/** The size limit for a page of entries. LevelDB ends a page early once it reaches this size. */
+const pageBytes = 64 * 1024;
+/** The limits on reading ahead. A check costs three seeks, so a long iteration checks several pages at once. */
+const uncheckedEntriesMax = 2048;
+const uncheckedBytesMax = 4 * pageBytes;
+
+export class LsmIterator {
+  readonly #iterator: Iterator<unknown, Uint8Array, Uint8Array>;
+  readonly #outsideRange: Uint8Array;
+  /** The key at which reading continues. `isRead` is true if its entry has already been returned. */
+  #position: { readonly key: Uint8Array; readonly isRead: boolean } | undefined;
+  #mustSeek = false;
+  #uncheckedEntries = 0;
+  #uncheckedBytes = 0;
+
+  constructor(level: ClassicLevel<Uint8Array, Uint8Array>, range: Omit<KeyRange, 'limit'>) {
+    const { from, to, keysOnly = false, reverse = false } = range;
+    // If the values aren't needed, the cheapest option is to have them returned as empty strings.
+    const what = keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true };
+    // Don't pass a limit. Once the library reaches it, the library stops calling LevelDB and so reports no error.
+    this.#iterator = withBriefSnapshot(level, (snapshot) =>
+      level.iterator({ ...what, gte: from, lt: to, reverse, highWaterMarkBytes: pageBytes, snapshot }),
+    );
+    this.#outsideRange = to;
+  }
+
+  /** Returns up to `size` entries, or none at the end of the range. They may be wrong until they have passed through `checked`. */
+  async nextPage(size: number): Promise<readonly Entry[]> {
+    const target = this.#mustSeek ? this.#position : undefined;
+    this.#mustSeek = false;
+    if (target !== undefined) this.#iterator.seek(target.key);
+    const page = await this.#iterator.nextv(target?.isRead ? size + 1 : size);
+    if (target?.isRead && page[0] !== undefined && compareBytes(page[0][0], target.key) === 0) {
+      page.shift();
+      if (page.length === 0) return await this.nextPage(size);
+    }
+    const last = page.at(-1);
+    if (last === undefined) {
+      // The library has reached the end of the range and found no error.
+      this.#uncheckedEntries = 0;
+      return page;
+    }
+    // Copy the key, because the caller owns the entry.
+    this.#position = { key: new Uint8Array(last[0]), isRead: true };
+    this.#uncheckedEntries += page.length;
+    for (const [key, value] of page) this.#uncheckedBytes += key.length + (value?.length ?? 0);
+    return page;
+  }
+
+  seek(key: Uint8Array): void {
+    this.#position = { key, isRead: false };
+    this.#mustSeek = true;
+  }
+
+  /**
+   * Holds back `results`, which are made from this iterator's pages, until LevelDB has confirmed that it skipped nothing. The first
+   * check comes after `expected` entries. Closes the iterator at the end.
+   */
+  async *checked<Result>(results: AsyncIterable<Result>, expected: number): AsyncIterable<Result> {
+    const held: Result[] = [];
+    let wanted = Math.min(uncheckedEntriesMax, expected);
+    try {
+      for await (const result of results) {
+        held.push(result);
+        if (this.#uncheckedEntries < wanted && this.#uncheckedBytes < uncheckedBytesMax) continue;
+        await this.#check();
+        yield* held.splice(0);
+        wanted = Math.min(uncheckedEntriesMax, wanted * 4);
+      }
+      await this.#check();
+      yield* held;
+    } finally {
+      await this.#iterator.close();
+    }
+  }
+
+  async #check(): Promise<void> {
+    if (this.#uncheckedEntries === 0) return;
+    this.#iterator.seek(this.#outsideRange);
+    const beyondEnd = await this.#iterator.nextv(1);
+    // This happens if the last table was unreadable during only a part of the seek.
+    if (beyondEnd.length > 0) throw new Error('LevelDB could not find the end of a range');
+    this.#mustSeek = true;
+    this.#uncheckedEntries = 0;
+    this.#uncheckedBytes = 0;
+  }
+}
