@@ -14,3 +14,5 @@ plugins:
     out: src
   - local: protoc-gen-mypy_grpc
     out: src
+    # With abstract methods, every new RPC would be a type error in the users' servicers.
+    opt: generate_concrete_servicer_stubs

@@ -20,13 +20,6 @@ struct BusyOnce(AtomicBool);
 
 #[tonic::async_trait]
 impl OperationService for BusyOnce {
-    async fn start_barrier(
-        &self,
-        _: Request<proto::StartBarrierRequest>,
-    ) -> Result<Response<proto::StartBarrierResponse>, Status> {
-        Err(Status::unimplemented("not part of this test"))
-    }
-
     type WatchOperationStream = tokio_stream::Empty<Result<proto::WatchOperationResponse, Status>>;
 
     async fn start_delete(
@@ -46,41 +39,6 @@ impl OperationService for BusyOnce {
             ..proto::LongRunning::default()
         });
         Ok(Response::new(proto::StartDeleteResponse { operation }))
-    }
-
-    async fn start_repair(
-        &self,
-        _: Request<proto::StartRepairRequest>,
-    ) -> Reply<proto::StartRepairResponse> {
-        Err(Status::unimplemented("StartRepair"))
-    }
-
-    async fn get_operation(
-        &self,
-        _: Request<proto::GetOperationRequest>,
-    ) -> Reply<proto::GetOperationResponse> {
-        Err(Status::unimplemented("GetOperation"))
-    }
-
-    async fn list_operations(
-        &self,
-        _: Request<proto::ListOperationsRequest>,
-    ) -> Reply<proto::ListOperationsResponse> {
-        Err(Status::unimplemented("ListOperations"))
-    }
-
-    async fn cancel_operation(
-        &self,
-        _: Request<proto::CancelOperationRequest>,
-    ) -> Reply<proto::CancelOperationResponse> {
-        Err(Status::unimplemented("CancelOperation"))
-    }
-
-    async fn watch_operation(
-        &self,
-        _: Request<proto::WatchOperationRequest>,
-    ) -> Reply<Self::WatchOperationStream> {
-        Err(Status::unimplemented("WatchOperation"))
     }
 }
 

@@ -381,13 +381,6 @@ impl KeyValueService for Service {
     ) -> Result<Response<Self::ScanStream>, Status> {
         Ok(self.scans.serve(request.into_inner()))
     }
-
-    async fn get_write_outcome(
-        &self,
-        _: Request<proto::GetWriteOutcomeRequest>,
-    ) -> Result<Response<proto::GetWriteOutcomeResponse>, Status> {
-        Err(Status::unimplemented("not used by any test"))
-    }
 }
 
 struct Watches(ScriptedStreams<proto::WatchRequest, proto::WatchResponse>);

@@ -48,10 +48,9 @@ class BucketServiceAsyncStub(BucketServiceStub):
     ListBuckets: _aio.UnaryUnaryMultiCallable[_bucket_pb2.ListBucketsRequest, _bucket_pb2.ListBucketsResponse]  # type: ignore[assignment]
     """Returns one page of the buckets, sorted by name."""
 
-class BucketServiceServicer(metaclass=_abc_1.ABCMeta):
+class BucketServiceServicer:
     """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`."""
 
-    @_abc_1.abstractmethod
     def GetBucket(
         self,
         request: _bucket_pb2.GetBucketRequest,
@@ -59,7 +58,6 @@ class BucketServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_bucket_pb2.GetBucketResponse, _abc.Awaitable[_bucket_pb2.GetBucketResponse]]:
         """Returns one bucket. If the bucket doesn't exist, the call fails with `NOT_FOUND` (`BUCKET_UNKNOWN`)."""
 
-    @_abc_1.abstractmethod
     def ListBuckets(
         self,
         request: _bucket_pb2.ListBucketsRequest,

@@ -120,7 +120,7 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     end with an unknown outcome. Requires the `operate` permission for the bucket.
     """
 
-class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
+class ClusterServiceServicer:
     """Adds, removes and replaces nodes, and manages buckets, while the cluster serves requests. To change the membership,
     first plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred
     bucket` commands call these methods.
@@ -130,7 +130,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     with `ABORTED`. In that case, the change may still start. The error message explains what to do.
     """
 
-    @_abc_1.abstractmethod
     def PlanChange(
         self,
         request: _cluster_pb2.PlanChangeRequest,
@@ -138,7 +137,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_pb2.PlanChangeResponse, _abc.Awaitable[_cluster_pb2.PlanChangeResponse]]:
         """Plans a membership change and reports what data it would move. It doesn't change the cluster."""
 
-    @_abc_1.abstractmethod
     def ApplyChange(
         self,
         request: _cluster_pb2.ApplyChangeRequest,
@@ -148,7 +146,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         background.
         """
 
-    @_abc_1.abstractmethod
     def AbortChange(
         self,
         request: _cluster_pb2.AbortChangeRequest,
@@ -158,7 +155,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         (`CHANGE_STEP_TIDY`).
         """
 
-    @_abc_1.abstractmethod
     def RecoverCluster(
         self,
         request: _cluster_pb2.RecoverClusterRequest,
@@ -169,7 +165,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         membership change afterward to replace the lost members.
         """
 
-    @_abc_1.abstractmethod
     def GetClusterStatus(
         self,
         request: _cluster_pb2.GetClusterStatusRequest,
@@ -177,7 +172,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_pb2.GetClusterStatusResponse, _abc.Awaitable[_cluster_pb2.GetClusterStatusResponse]]:
         """Returns the members, the nodes that are waiting to join, and the progress of the current change."""
 
-    @_abc_1.abstractmethod
     def CreateBucket(
         self,
         request: _cluster_pb2.CreateBucketRequest,
@@ -185,7 +179,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_pb2.CreateBucketResponse, _abc.Awaitable[_cluster_pb2.CreateBucketResponse]]:
         """Creates a bucket. Returns after every available member has the bucket."""
 
-    @_abc_1.abstractmethod
     def UpdateBucket(
         self,
         request: _cluster_pb2.UpdateBucketRequest,
@@ -193,7 +186,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_pb2.UpdateBucketResponse, _abc.Awaitable[_cluster_pb2.UpdateBucketResponse]]:
         """Changes the settings of a bucket. Returns after every available member has the new settings."""
 
-    @_abc_1.abstractmethod
     def DeleteBucket(
         self,
         request: _cluster_pb2.DeleteBucketRequest,
@@ -203,7 +195,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         writes for the bucket.
         """
 
-    @_abc_1.abstractmethod
     def ExportConfiguration(
         self,
         request: _cluster_pb2.ExportConfigurationRequest,
@@ -211,7 +202,6 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_pb2.ExportConfigurationResponse, _abc.Awaitable[_cluster_pb2.ExportConfigurationResponse]]:
         """Returns the current members and buckets in the format of a configuration file."""
 
-    @_abc_1.abstractmethod
     def AdvanceRevisions(
         self,
         request: _cluster_pb2.AdvanceRevisionsRequest,

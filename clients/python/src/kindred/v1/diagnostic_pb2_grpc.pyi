@@ -64,10 +64,9 @@ class DiagnosticServiceAsyncStub(DiagnosticServiceStub):
     MeasureDivergence: _aio.UnaryUnaryMultiCallable[_diagnostic_pb2.MeasureDivergenceRequest, _diagnostic_pb2.MeasureDivergenceResponse]  # type: ignore[assignment]
     """Takes a random sample of the responding node's keys and counts those whose replicas currently differ."""
 
-class DiagnosticServiceServicer(metaclass=_abc_1.ABCMeta):
+class DiagnosticServiceServicer:
     """Reports the contents of replicas and the health of a node. These methods never change or repair data."""
 
-    @_abc_1.abstractmethod
     def InspectKey(
         self,
         request: _diagnostic_pb2.InspectKeyRequest,
@@ -75,7 +74,6 @@ class DiagnosticServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_diagnostic_pb2.InspectKeyResponse, _abc.Awaitable[_diagnostic_pb2.InspectKeyResponse]]:
         """Queries every replica of a key and returns what each one stores."""
 
-    @_abc_1.abstractmethod
     def GetNodeStatus(
         self,
         request: _diagnostic_pb2.GetNodeStatusRequest,
@@ -83,7 +81,6 @@ class DiagnosticServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_diagnostic_pb2.GetNodeStatusResponse, _abc.Awaitable[_diagnostic_pb2.GetNodeStatusResponse]]:
         """Returns the status of the responding node."""
 
-    @_abc_1.abstractmethod
     def GetClusterHealth(
         self,
         request: _diagnostic_pb2.GetClusterHealthRequest,
@@ -93,7 +90,6 @@ class DiagnosticServiceServicer(metaclass=_abc_1.ABCMeta):
         an error, and doesn't fail the call.
         """
 
-    @_abc_1.abstractmethod
     def GetHotSpots(
         self,
         request: _diagnostic_pb2.GetHotSpotsRequest,
@@ -101,7 +97,6 @@ class DiagnosticServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_diagnostic_pb2.GetHotSpotsResponse, _abc.Awaitable[_diagnostic_pb2.GetHotSpotsResponse]]:
         """Returns the busiest keys and callers on the responding node over roughly the last ten seconds."""
 
-    @_abc_1.abstractmethod
     def MeasureDivergence(
         self,
         request: _diagnostic_pb2.MeasureDivergenceRequest,

@@ -118,7 +118,7 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     GetWriteOutcome: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]  # type: ignore[assignment]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
 
-class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
+class KeyValueServiceServicer:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
     A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
@@ -126,7 +126,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
     details reach the client.
     """
 
-    @_abc_1.abstractmethod
     def Get(
         self,
         request: _kv_pb2.GetRequest,
@@ -134,7 +133,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_kv_pb2.GetResponse, _abc.Awaitable[_kv_pb2.GetResponse]]:
         """Reads a key. An absent key is not an error: the response has `STATE_ABSENT` and a context for the next write."""
 
-    @_abc_1.abstractmethod
     def Put(
         self,
         request: _kv_pb2.PutRequest,
@@ -142,7 +140,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_kv_pb2.PutResponse, _abc.Awaitable[_kv_pb2.PutResponse]]:
         """Stores a value. If the request has a context, the value replaces exactly the versions that the context covers."""
 
-    @_abc_1.abstractmethod
     def Delete(
         self,
         request: _kv_pb2.DeleteRequest,
@@ -152,7 +149,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         deletion.
         """
 
-    @_abc_1.abstractmethod
     def Touch(
         self,
         request: _kv_pb2.TouchRequest,
@@ -160,7 +156,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_kv_pb2.TouchResponse, _abc.Awaitable[_kv_pb2.TouchResponse]]:
         """Changes the expiration time of a key without changing its value."""
 
-    @_abc_1.abstractmethod
     def Update(
         self,
         request: _kv_pb2.UpdateRequest,
@@ -170,7 +165,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         automatically instead of creating siblings.
         """
 
-    @_abc_1.abstractmethod
     def BatchGet(
         self,
         request: _kv_pb2.BatchGetRequest,
@@ -180,7 +174,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         as that read completes. Use `index` to match results to keys.
         """
 
-    @_abc_1.abstractmethod
     def BatchWrite(
         self,
         request: _kv_pb2.BatchWriteRequest,
@@ -190,7 +183,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         one result for each mutation as soon as that write completes. Use `index` to match results to mutations.
         """
 
-    @_abc_1.abstractmethod
     def Pipeline(
         self,
         request_iterator: _MaybeAsyncIterator[_kv_pb2.PipelineRequest],
@@ -201,7 +193,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         match results to operations.
         """
 
-    @_abc_1.abstractmethod
     def Scan(
         self,
         request: _kv_pb2.ScanRequest,
@@ -212,7 +203,6 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         a key that is written during the scan may or may not be included.
         """
 
-    @_abc_1.abstractmethod
     def GetWriteOutcome(
         self,
         request: _kv_pb2.GetWriteOutcomeRequest,

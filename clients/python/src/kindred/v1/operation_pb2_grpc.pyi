@@ -100,12 +100,11 @@ class OperationServiceAsyncStub(OperationServiceStub):
     stream.
     """
 
-class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
+class OperationServiceServicer:
     """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
     operations, which is lost when the node stops.
     """
 
-    @_abc_1.abstractmethod
     def StartRepair(
         self,
         request: _operation_pb2.StartRepairRequest,
@@ -117,7 +116,6 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         (`OPERATION_RUNNING`).
         """
 
-    @_abc_1.abstractmethod
     def StartDelete(
         self,
         request: _operation_pb2.StartDeleteRequest,
@@ -128,7 +126,6 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
         """
 
-    @_abc_1.abstractmethod
     def StartBarrier(
         self,
         request: _operation_pb2.StartBarrierRequest,
@@ -140,7 +137,6 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
         is unreachable, the operation fails, and its error names the member.
         """
 
-    @_abc_1.abstractmethod
     def GetOperation(
         self,
         request: _operation_pb2.GetOperationRequest,
@@ -148,7 +144,6 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_operation_pb2.GetOperationResponse, _abc.Awaitable[_operation_pb2.GetOperationResponse]]:
         """Returns one operation."""
 
-    @_abc_1.abstractmethod
     def ListOperations(
         self,
         request: _operation_pb2.ListOperationsRequest,
@@ -156,7 +151,6 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_operation_pb2.ListOperationsResponse, _abc.Awaitable[_operation_pb2.ListOperationsResponse]]:
         """Returns the operations in the node's history, newest first."""
 
-    @_abc_1.abstractmethod
     def CancelOperation(
         self,
         request: _operation_pb2.CancelOperationRequest,
@@ -164,7 +158,6 @@ class OperationServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_operation_pb2.CancelOperationResponse, _abc.Awaitable[_operation_pb2.CancelOperationResponse]]:
         """Cancels an operation. Work that the operation has already done is not undone."""
 
-    @_abc_1.abstractmethod
     def WatchOperation(
         self,
         request: _operation_pb2.WatchOperationRequest,

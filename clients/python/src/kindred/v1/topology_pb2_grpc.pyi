@@ -66,10 +66,9 @@ class TopologyServiceAsyncStub(TopologyServiceStub):
     table, and fetch it again whenever a read report or write report has a different `topology_epoch`.
     """
 
-class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
+class TopologyServiceServicer:
     """Reports the nodes of the cluster and the placement of keys, as the responding node sees them."""
 
-    @_abc_1.abstractmethod
     def GetTopology(
         self,
         request: _topology_pb2.GetTopologyRequest,
@@ -77,7 +76,6 @@ class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_topology_pb2.GetTopologyResponse, _abc.Awaitable[_topology_pb2.GetTopologyResponse]]:
         """Returns all nodes."""
 
-    @_abc_1.abstractmethod
     def WatchTopology(
         self,
         request: _topology_pb2.WatchTopologyRequest,
@@ -88,7 +86,6 @@ class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
         ends with `UNAVAILABLE`.
         """
 
-    @_abc_1.abstractmethod
     def Locate(
         self,
         request: _topology_pb2.LocateRequest,
@@ -96,7 +93,6 @@ class TopologyServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_topology_pb2.LocateResponse, _abc.Awaitable[_topology_pb2.LocateResponse]]:
         """Returns the nodes that store a key. The key doesn't have to exist."""
 
-    @_abc_1.abstractmethod
     def GetPlacement(
         self,
         request: _topology_pb2.GetPlacementRequest,

@@ -50,10 +50,9 @@ class WatchServiceAsyncStub(WatchServiceStub):
     `UNAVAILABLE`. Use the last resume token to continue the watch on another node.
     """
 
-class WatchServiceServicer(metaclass=_abc_1.ABCMeta):
+class WatchServiceServicer:
     """Streams changes to keys."""
 
-    @_abc_1.abstractmethod
     def Watch(
         self,
         request: _watch_pb2.WatchRequest,

@@ -160,14 +160,18 @@ pub mod bucket_service_server {
         ) -> std::result::Result<
             tonic::Response<super::GetBucketResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_bucket"))
+        }
         async fn list_buckets(
             &self,
             request: tonic::Request<super::ListBucketsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListBucketsResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("list_buckets"))
+        }
     }
     #[derive(Debug)]
     pub struct BucketServiceServer<T> {
@@ -581,7 +585,9 @@ pub mod topology_service_server {
         ) -> std::result::Result<
             tonic::Response<super::GetTopologyResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_topology"))
+        }
         /// Server streaming response type for the WatchTopology method.
         type WatchTopologyStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchTopologyResponse, tonic::Status>,
@@ -594,18 +600,24 @@ pub mod topology_service_server {
         ) -> std::result::Result<
             tonic::Response<Self::WatchTopologyStream>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("watch_topology"))
+        }
         async fn locate(
             &self,
             request: tonic::Request<super::LocateRequest>,
-        ) -> std::result::Result<tonic::Response<super::LocateResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::LocateResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("locate"))
+        }
         async fn get_placement(
             &self,
             request: tonic::Request<super::GetPlacementRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetPlacementResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_placement"))
+        }
     }
     #[derive(Debug)]
     pub struct TopologyServiceServer<T> {
@@ -1144,35 +1156,45 @@ pub mod diagnostic_service_server {
         ) -> std::result::Result<
             tonic::Response<super::InspectKeyResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("inspect_key"))
+        }
         async fn get_node_status(
             &self,
             request: tonic::Request<super::GetNodeStatusRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetNodeStatusResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_node_status"))
+        }
         async fn get_cluster_health(
             &self,
             request: tonic::Request<super::GetClusterHealthRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetClusterHealthResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_cluster_health"))
+        }
         async fn get_hot_spots(
             &self,
             request: tonic::Request<super::GetHotSpotsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetHotSpotsResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_hot_spots"))
+        }
         async fn measure_divergence(
             &self,
             request: tonic::Request<super::MeasureDivergenceRequest>,
         ) -> std::result::Result<
             tonic::Response<super::MeasureDivergenceResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("measure_divergence"))
+        }
     }
     #[derive(Debug)]
     pub struct DiagnosticServiceServer<T> {
@@ -1862,23 +1884,33 @@ pub mod key_value_service_server {
         async fn get(
             &self,
             request: tonic::Request<super::GetRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::GetResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("get"))
+        }
         async fn put(
             &self,
             request: tonic::Request<super::PutRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::PutResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("put"))
+        }
         async fn delete(
             &self,
             request: tonic::Request<super::DeleteRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("delete"))
+        }
         async fn touch(
             &self,
             request: tonic::Request<super::TouchRequest>,
-        ) -> std::result::Result<tonic::Response<super::TouchResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::TouchResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("touch"))
+        }
         async fn update(
             &self,
             request: tonic::Request<super::UpdateRequest>,
-        ) -> std::result::Result<tonic::Response<super::UpdateResponse>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<super::UpdateResponse>, tonic::Status> {
+            Err(tonic::Status::unimplemented("update"))
+        }
         /// Server streaming response type for the BatchGet method.
         type BatchGetStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BatchGetResponse, tonic::Status>,
@@ -1888,7 +1920,9 @@ pub mod key_value_service_server {
         async fn batch_get(
             &self,
             request: tonic::Request<super::BatchGetRequest>,
-        ) -> std::result::Result<tonic::Response<Self::BatchGetStream>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<Self::BatchGetStream>, tonic::Status> {
+            Err(tonic::Status::unimplemented("batch_get"))
+        }
         /// Server streaming response type for the BatchWrite method.
         type BatchWriteStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BatchWriteResponse, tonic::Status>,
@@ -1898,7 +1932,9 @@ pub mod key_value_service_server {
         async fn batch_write(
             &self,
             request: tonic::Request<super::BatchWriteRequest>,
-        ) -> std::result::Result<tonic::Response<Self::BatchWriteStream>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<Self::BatchWriteStream>, tonic::Status> {
+            Err(tonic::Status::unimplemented("batch_write"))
+        }
         /// Server streaming response type for the Pipeline method.
         type PipelineStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PipelineResponse, tonic::Status>,
@@ -1908,7 +1944,9 @@ pub mod key_value_service_server {
         async fn pipeline(
             &self,
             request: tonic::Request<tonic::Streaming<super::PipelineRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::PipelineStream>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<Self::PipelineStream>, tonic::Status> {
+            Err(tonic::Status::unimplemented("pipeline"))
+        }
         /// Server streaming response type for the Scan method.
         type ScanStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ScanResponse, tonic::Status>,
@@ -1918,14 +1956,18 @@ pub mod key_value_service_server {
         async fn scan(
             &self,
             request: tonic::Request<super::ScanRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ScanStream>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<Self::ScanStream>, tonic::Status> {
+            Err(tonic::Status::unimplemented("scan"))
+        }
         async fn get_write_outcome(
             &self,
             request: tonic::Request<super::GetWriteOutcomeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetWriteOutcomeResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_write_outcome"))
+        }
     }
     #[derive(Debug)]
     pub struct KeyValueServiceServer<T> {
@@ -2784,42 +2826,54 @@ pub mod operation_service_server {
         ) -> std::result::Result<
             tonic::Response<super::StartRepairResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("start_repair"))
+        }
         async fn start_delete(
             &self,
             request: tonic::Request<super::StartDeleteRequest>,
         ) -> std::result::Result<
             tonic::Response<super::StartDeleteResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("start_delete"))
+        }
         async fn start_barrier(
             &self,
             request: tonic::Request<super::StartBarrierRequest>,
         ) -> std::result::Result<
             tonic::Response<super::StartBarrierResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("start_barrier"))
+        }
         async fn get_operation(
             &self,
             request: tonic::Request<super::GetOperationRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetOperationResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("get_operation"))
+        }
         async fn list_operations(
             &self,
             request: tonic::Request<super::ListOperationsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListOperationsResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("list_operations"))
+        }
         async fn cancel_operation(
             &self,
             request: tonic::Request<super::CancelOperationRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CancelOperationResponse>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("cancel_operation"))
+        }
         /// Server streaming response type for the WatchOperation method.
         type WatchOperationStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchOperationResponse, tonic::Status>,
@@ -2832,7 +2886,9 @@ pub mod operation_service_server {
         ) -> std::result::Result<
             tonic::Response<Self::WatchOperationStream>,
             tonic::Status,
-        >;
+        > {
+            Err(tonic::Status::unimplemented("watch_operation"))
+        }
     }
     #[derive(Debug)]
     pub struct OperationServiceServer<T> {
@@ -3411,7 +3467,9 @@ pub mod watch_service_server {
         async fn watch(
             &self,
             request: tonic::Request<super::WatchRequest>,
-        ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
+        ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status> {
+            Err(tonic::Status::unimplemented("watch"))
+        }
     }
     #[derive(Debug)]
     pub struct WatchServiceServer<T> {
