@@ -48,3 +48,9 @@ export function runCommand(
     });
   });
 }
+
+/** Like `runCommand`, but rejects with the program's output if it fails. */
+export async function runOrThrow(...[program, args, options]: Parameters<typeof runCommand>): Promise<void> {
+  const { exitCode, output } = await runCommand(program, args, options);
+  if (exitCode !== 0) throw new Error(`${program} ${args.join(' ')} exited with ${exitCode}:\n${output}`);
+}

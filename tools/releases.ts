@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { root, runCommand } from './command.ts';
+import { root, runOrThrow } from './command.ts';
 
 /** The commit of each release, oldest first. These commits have no tags, and 0.2.0 reports its version as 0.1.0. */
 export const releaseCommits = {
@@ -26,33 +26,32 @@ export const untaggedReleases: readonly string[] = Object.values(releaseCommits)
 export async function checkoutOfRelease(commit: string): Promise<string> {
   const kept = join(root, '.releases', commit.slice(0, 12));
   if (existsSync(kept)) return kept;
-  await mkdir(join(root, '.releases'), { recursive: true });
-  const made = await mkdtemp(join(root, '.releases', 'making-'));
-  try {
-    const archive = join(made, 'release.tar');
-    await succeed('git', [
-      'archive',
-      `--output=${archive}`,
-      commit,
-      'package.json',
-      'tsconfig.json',
-      'src',
-      'clients/typescript/src',
-      'test',
-    ]);
-    await succeed('tar', ['-xf', archive, '-C', made]);
-    await rm(archive);
-    // Another process may have created the folder first.
-    await rename(made, kept).catch((error: NodeJS.ErrnoException) => {
-      if (error.code !== 'ENOTEMPTY' && error.code !== 'EEXIST') throw error;
-    });
-    return kept;
-  } finally {
-    await rm(made, { recursive: true, force: true });
-  }
+  const paths = ['package.json', 'tsconfig.json', 'src', 'clients/typescript/src', 'test'];
+  await using made = await extractFromRelease(commit, paths);
+  // Another process may have created the folder first.
+  await rename(made.path, kept).catch((error: NodeJS.ErrnoException) => {
+    if (error.code !== 'ENOTEMPTY' && error.code !== 'EEXIST') throw error;
+  });
+  return kept;
 }
 
-async function succeed(command: string, args: readonly string[]): Promise<void> {
-  const { exitCode, output } = await runCommand(command, args);
-  if (exitCode !== 0) throw new Error(`${command} ${args.join(' ')} exited with ${exitCode}: ${output}`);
+/** Extracts some of a release's files into a temporary folder in `.releases`. Disposing of the result deletes the folder. */
+export async function extractFromRelease(
+  commit: string,
+  paths: readonly string[],
+): Promise<AsyncDisposable & { readonly path: string }> {
+  await mkdir(join(root, '.releases'), { recursive: true });
+  const path = await mkdtemp(join(root, '.releases', 'making-'));
+  const remove = (): Promise<void> => rm(path, { recursive: true, force: true });
+  try {
+    const archive = join(path, 'release.tar');
+    await runOrThrow('git', ['archive', `--output=${archive}`, commit, ...paths]);
+    // With -m, the files get the current time, so that Cargo doesn't mistake them for files that it has already compiled.
+    await runOrThrow('tar', ['-xmf', archive, '-C', path]);
+    await rm(archive);
+    return { path, [Symbol.asyncDispose]: remove };
+  } catch (error) {
+    await remove();
+    throw error;
+  }
 }
