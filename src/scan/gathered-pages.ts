@@ -54,7 +54,10 @@ export class GatheredPages implements PageClient {
     const partitions = wanted.map((page) => page.request.partition);
     const response = await this.#replica.read({ ...alike, partitions }, placedBy);
     if (response.kind === 'failed') {
-      for (const { answered: responded } of wanted) responded(response);
+      // An unreadable block in one partition must not count against this replica in the other partitions.
+      if (response.reason === 'storage-failed' && wanted.length > 1)
+        for (const page of wanted) void this.#ask([page]);
+      else for (const { answered: responded } of wanted) responded(response);
       return;
     }
     const { pages } = response;

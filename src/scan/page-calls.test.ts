@@ -68,7 +68,7 @@ test('a scan that needs a replica on release 0.1.0 reports which node to upgrade
       records: false,
       withDeleted: false,
       read: async () => undefined,
-      recordsMax: 9,
+      recordsMax: () => 9,
     },
     partitionId(1),
   );

@@ -62,7 +62,8 @@ export interface ScannedContent<Read> {
    * key. An error ends the scan.
    */
   readonly read: (recordKey: Uint8Array) => Promise<Read | undefined>;
-  readonly recordsMax: number;
+  /** Returns the size of the next page. */
+  readonly recordsMax: () => number;
   /** True to return only one key from each key group. */
   readonly groups?: boolean | undefined;
 }
@@ -99,7 +100,7 @@ export class PartitionScan<Read> {
   readonly #deps: PartitionScanDependencies;
   readonly #content: ScannedContent<Read>;
   readonly #partition: PartitionId;
-  /** The replicas that have failed. They are retried only if too few other replicas are up. */
+  /** The replicas that have failed, least recent first. They are retried in that order, but only if too few other replicas are up. */
   readonly #failures = new Map<NodeId, ReplicaFailure['reason']>();
   /** The replicas that failed because their release doesn't support scans. */
   readonly #unsupported = new Set<NodeId>();
@@ -140,7 +141,10 @@ export class PartitionScan<Read> {
     const ordered =
       this.#failures.size === 0
         ? up
-        : [...up.filter((node) => !hasFailed(node)), ...up.filter((node) => hasFailed(node))];
+        : [
+            ...up.filter((node) => !hasFailed(node)),
+            ...this.#failures.keys().filter((node) => up.includes(node)),
+          ];
     const chosen = nearestReplicas(groups, ordered);
     if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Replicas;
     // An empty `groups` means that the partition currently has no replicas.
@@ -163,7 +167,8 @@ export class PartitionScan<Read> {
       if (typeof pages === 'string') return pages;
       const [first, ...others] = pages;
       const isEqual = first.hash !== undefined && others.every(({ hash }) => hash === first.hash);
-      if (isEqual || others.length === 0) return await this.#settle(range, first, []);
+      if ((isEqual && !hasCorruptRecord(first)) || others.length === 0)
+        return await this.#settle(range, first, []);
       this.#differs = true;
       // Don't list keys beyond the end of the first replica's page.
       if (first.through !== undefined) listed = rangeThrough(range, first.through);
@@ -186,7 +191,7 @@ export class PartitionScan<Read> {
     replicas: Replicas,
     what: (at: number) => Pick<PageRequest, 'range' | 'content' | 'withDeleted'>,
   ): Promise<readonly [PartitionPage, ...PartitionPage[]] | 'failed' | 'other-map'> {
-    const { recordsMax } = this.#content;
+    const recordsMax = this.#content.recordsMax();
     const responses = await Promise.all(
       replicas.map((replica, at) =>
         this.#deps
@@ -196,11 +201,15 @@ export class PartitionScan<Read> {
     );
     const pages: PartitionPage[] = [];
     for (const [at, response] of responses.entries()) {
-      if (response.kind === 'page') pages.push(response.page);
-      else {
-        this.#failures.set(replicas[at] as NodeId, response.reason);
-        if (response.isUnsupported === true) this.#unsupported.add(replicas[at] as NodeId);
-      }
+      const replica = replicas[at] as NodeId;
+      if (response.kind === 'failed') {
+        this.#failures.delete(replica);
+        this.#failures.set(replica, response.reason);
+        if (response.isUnsupported === true) this.#unsupported.add(replica);
+      } else if (hasCorruptRecord(response.page) && !this.#failures.has(replica)) {
+        // Prefer another replica. If the scan can't do without this one, a later attempt accepts its page.
+        this.#failures.set(replica, 'record-damaged');
+      } else pages.push(response.page);
     }
     if (responses.some((response) => response.kind === 'failed' && response.reason === 'wrong-layout'))
       return 'other-map';
@@ -265,6 +274,11 @@ export class PartitionScan<Read> {
     const alive = this.#deps.nearest([...replicas]).length;
     return unmetLevel({ outcome: 'not-a-write', ...shortfall, alive, failures });
   }
+}
+
+/** The corrupt bytes may be in the key. The page then lacks the real key, even if the replica's Merkle root includes it. */
+function hasCorruptRecord({ records }: PartitionPage): boolean {
+  return records.some(({ digest }) => digest === undefined);
 }
 
 function bytesOf({ records }: PartitionPage): number {

@@ -18,7 +18,7 @@ export interface RangeScanOptions<Read> extends Omit<ScannedContent<Read>, 'reco
   /** Set if the whole range is in one partition. */
   readonly partition?: PartitionId | undefined;
   readonly from: ScanPosition;
-  /** The maximum number of keys to return. Unlimited by default. */
+  /** The number of keys that the caller wants, which sets the first page size. The scan may yield more. */
   readonly limit?: number | undefined;
 }
 
@@ -46,6 +46,12 @@ const fewKeys = 128;
 
 /** The page size for listing key groups. It is big enough to span many small groups, but limits wasted reads in a large group. */
 const groupRecordsMax = 128;
+
+/**
+ * The first page is no larger than the scan's limit. Replicas that differ also list tombstones and expired keys, so a full page may
+ * not satisfy the caller. The page size then grows by this factor.
+ */
+const pageGrowth = 8;
 
 /** The limit on buffered read-ahead, which stays in memory even if the client stops reading. A single part may exceed the limit. */
 const aheadBytesMax = 2 ** 20;
@@ -109,8 +115,8 @@ export async function* scanRange<Read>(
     only === undefined || options.from.partition >= only
       ? options.from
       : { partition: only, after: undefined };
-  const recordsMax = Math.min(options.groups === true ? groupRecordsMax : pageRecordsMax, limit);
-  const content = { ...options, recordsMax };
+  let recordsMax = Math.min(options.groups === true ? groupRecordsMax : pageRecordsMax, limit);
+  const content = { ...options, recordsMax: () => recordsMax };
   const ahead: Reading<Read>[] = [];
   const held: HeldBytes = { bytes: 0 };
   /** The number and total size of the first batches read from each partition. Used to estimate how far to read ahead. */
@@ -138,6 +144,8 @@ export async function* scanRange<Read>(
     while (part.through !== undefined) {
       keys += part.found.length;
       yield { partition, found: part.found, next: { partition, after: part.through } };
+      const skipsGroups = options.groups === true && part.found.length > 0;
+      recordsMax = Math.min(skipsGroups ? groupRecordsMax : pageRecordsMax, recordsMax * pageGrowth);
       part = await scan.next(rangeAfter(range, part.through));
     }
     keys += part.found.length;
