@@ -40,6 +40,14 @@ import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
  */
 const hardBoundFactor = 2;
 
+/** The replies to reads that return whole records. */
+const readReplies: ReadonlySet<ReplyBody['$case']> = new Set([
+  'stored',
+  'scannedPartition',
+  'recordRange',
+  'followedChanges',
+]);
+
 /** Returns true if the call is served even when the two nodes have different maps. */
 function isUnplaced({ call }: ReplicaCall): boolean {
   return call !== undefined && peerCalls[call.$case].unplaced === true;
@@ -319,9 +327,7 @@ export class IncomingStream {
     }
     // A small read request can produce a large reply, so check the limit again. Reads have no side effects, so they are the only
     // calls that can safely be rejected after running.
-    const isRead =
-      reply.$case === 'stored' || reply.$case === 'scannedPartition' || reply.$case === 'recordRange';
-    if (isRead && waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax) {
+    if (waiting > 0 && waiting + bytes > this.#limits.bytesInFlightMax && readReplies.has(reply.$case)) {
       this.#counters.overloaded++;
       reply = replicaError(
         ReplicaError_Kind.KIND_OVERLOADED,
