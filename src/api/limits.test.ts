@@ -197,16 +197,16 @@ const cases: readonly Case[] = [
   },
   {
     field: 'context',
-    what: '4,096 bytes',
+    what: '65,536 bytes',
     good: put({ causality: { $case: 'context', value: contextOf(0) } }),
-    bad: put({ causality: { $case: 'context', value: contextOf(4097) } }),
+    bad: put({ causality: { $case: 'context', value: contextOf(65_537) } }),
     reason: 'CONTEXT_INVALID',
   },
   {
     field: 'options.min_context',
-    what: '4,096 bytes',
+    what: '65,536 bytes',
     good: get({ key, options: { minContext: contextOf(0) } }),
-    bad: get({ key, options: { minContext: contextOf(4097) } }),
+    bad: get({ key, options: { minContext: contextOf(65_537) } }),
     reason: 'CONTEXT_INVALID',
   },
   {

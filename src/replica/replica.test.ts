@@ -1,123 +1,27 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { brokenDisk, ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
-import { siblingBucket as bucket, replicaDefaults } from '../../test/support/services/replica-defaults.ts';
-import { descends, HybridClock } from '../core/causality/clocks.ts';
-import type { UpdateIntent } from '../core/causality/coordinated-update.ts';
-import type { Causality, WriteIntent } from '../core/causality/coordinated-write.ts';
+import {
+  addSibling,
+  coordinate,
+  intentOf,
+  keyOf,
+  openReplica,
+  set,
+  stored,
+  updateOf,
+  written,
+} from '../../test/support/services/single-replica.ts';
+import { descends } from '../core/causality/clocks.ts';
+import type { Causality } from '../core/causality/coordinated-write.ts';
 import { contextOf, emptyContext, mergeRecords, type VersionedRecord } from '../core/causality/record.ts';
-import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
-import { RequestMemory } from '../core/causality/request-memory.ts';
-import type { CoordinatedWrite } from '../core/coordinator/write-outcome.ts';
-import type { Change } from '../core/crdt/fields.ts';
-import { nodeId, partitionId } from '../core/identity.ts';
-import { nameOf } from '../env/key-name.ts';
-import { systemEnv } from '../env/system-env.ts';
-import { GroupCommit } from '../storage/engines/group-commit.ts';
-import { openIdentityStore } from '../storage/stores/identity-store.ts';
-import { RecordStore } from '../storage/stores/record-store.ts';
+import { encodeRecord } from '../core/causality/record-codec.ts';
 import { sealValue } from '../storage/value-envelope.ts';
-import { RecordCache } from './record-cache.ts';
-import { type PlacedKey, Replica } from './replica.ts';
 
 const records = { from: Uint8Array.of(1), to: Uint8Array.of(2) };
 const synced = { sync: true, forgetCorrupt: false };
 const repair = { sync: true, restoreCorrupt: true };
 const write = { sync: true, restoreCorrupt: false };
-
-interface Store {
-  readonly engine: ControlledEngine;
-  readonly replica: Replica;
-  readonly requests: RequestMemory;
-  epochsLeft: () => number;
-}
-
-async function openReplica(
-  engine: ControlledEngine = new ControlledEngine(),
-  // No cache by default, because many of these tests modify the disk directly.
-  cacheBytes = 0,
-): Promise<Store> {
-  const env = systemEnv();
-  const commit = new GroupCommit({ engine, env });
-  const shared = { engine, crc32, env, commit };
-  const identity = await openIdentityStore(shared, {
-    clusterId: 'test',
-    nodeId: nodeId('n1'),
-    partitionCount: 64,
-    path: 'memory',
-  });
-  const wallMicros = (): number => env.clock.wallMicros();
-  const requests = new RequestMemory(
-    { monotonicMs: () => env.clock.monotonicMs(), crc32, nameOf },
-    { entriesMax: 100, windowMs: 60_000 },
-  );
-  const replica = new Replica(
-    {
-      ...replicaDefaults,
-      records: new RecordStore(shared),
-      changes: { changed: () => undefined, isWalked: () => false },
-      cache: new RecordCache(cacheBytes),
-      // Matches the production wiring.
-      identity: {
-        replica: identity.replicaId,
-        epochFloor: identity.epochs.epochFloor,
-        nextEpoch: () => identity.epochs.nextEpoch(),
-        get epochsLeft() {
-          return identity.epochs.epochsLeft;
-        },
-        ensureEpochs: () => identity.epochs.ensureEpochs(),
-        markBufferedDots: () => identity.markBufferedDots(),
-      },
-      clock: new HybridClock(wallMicros, 0),
-      requests,
-      wallMicros,
-    },
-    { recordBytesMax: 64 * 1024, membersMax: 1_000 },
-  );
-  await replica.prepare();
-  return { engine, replica, requests, epochsLeft: () => identity.epochs.epochsLeft };
-}
-
-function keyOf(name: string): PlacedKey {
-  return { recordKey: Buffer.from(`default\0${name}`), partition: partitionId(1), bucket };
-}
-
-function intentOf(
-  value: string | undefined,
-  causality: Causality = { kind: 'blind', mode: 'overwrite' },
-  request?: number,
-): WriteIntent {
-  return {
-    value: value === undefined ? undefined : Buffer.from(value),
-    causality,
-    expiry: { kind: 'never' },
-    requestId: request === undefined ? undefined : new Uint8Array(16).fill(request),
-  };
-}
-
-const addSibling: Causality = { kind: 'blind', mode: 'add-sibling' };
-
-/** Coordinates a write and waits until it is stored. */
-async function coordinate(
-  { replica }: Store,
-  ...call: Parameters<Replica['coordinate']>
-): Promise<CoordinatedWrite> {
-  for (let wait = replica.prepare(); wait !== undefined; wait = replica.prepare()) await wait;
-  const { outcome, stored } = replica.coordinate(...call);
-  await stored;
-  return outcome;
-}
-
-function written(outcome: CoordinatedWrite): Extract<CoordinatedWrite, { kind: 'written' }> {
-  if (outcome.kind !== 'written') throw new Error(`expected a version, got ${outcome.kind}`);
-  return outcome;
-}
-
-function stored(store: Store, key: PlacedKey): VersionedRecord {
-  const read = store.replica.read(key);
-  if (read.kind !== 'found') throw new Error(`expected a record, got ${read.kind}`);
-  return decodeRecord(read.record, crc32);
-}
 
 function valuesOf(record: VersionedRecord): readonly string[] {
   return record.versions.map(({ value }) => Buffer.from(value ?? []).toString()).sort();
@@ -397,19 +301,8 @@ test('a replica opens a new epoch when it receives its own lost writes', async (
   expect(encodeRecord(next.record, crc32)).toEqual(next.bytes);
 });
 
-function updateOf(request: number, ...changes: readonly Change[]): UpdateIntent {
-  const requestId = new Uint8Array(16).fill(request);
-  const options = { context: undefined, expiresAt: undefined, setsExpiry: false, isRetry: false };
-  return { ...options, changes, requestId, fingerprint: 0 };
-}
-
-const member = (text: string): Buffer => Buffer.from(text);
 /** An update that almost fills the record's size limit. */
 const filling = updateOf(1, { path: [], type: 'assign', change: new Uint8Array(65_426) }, set(['a', 'b']));
-
-function set(add: readonly string[], remove: readonly string[] = []): Change {
-  return { path: [], type: 'set', change: { add: add.map(member), remove: remove.map(member) } };
-}
 
 test('a value at the size limit can still shrink', async () => {
   const store = await openReplica();

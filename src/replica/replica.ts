@@ -8,6 +8,7 @@ import { type Dot, type HybridClock, type OwnReplica, sameClock, sameDot } from 
 import { type ClientIntent, decide } from '../core/causality/coordinated-update.ts';
 import { exceedsBounds, type WriteDecision } from '../core/causality/coordinated-write.ts';
 import { isStoredAsCopied } from '../core/causality/copied-record.ts';
+import { mayExceedContext } from '../core/causality/long-context.ts';
 import { type VersionedRecord, versionOfRequest } from '../core/causality/record.ts';
 import { decodeRecord, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsLiveData } from '../core/causality/record-growth.ts';
@@ -199,7 +200,7 @@ export class Replica {
       const why =
         decision.kind === 'refused'
           ? decision.why
-          : (this.#oversize(decision, bytes, held?.bytes) ?? this.#overfills(key, decision, held?.record));
+          : (this.#oversize(decision, bytes, held) ?? this.#overfills(key, decision, held?.record));
       if (why !== undefined && 'others' in intent) {
         const { others, ...alone } = intent;
         return this.coordinate(key, alone, { ...options, own });
@@ -394,11 +395,14 @@ export class Replica {
   #oversize(
     decision: Exclude<WriteDecision, { kind: 'refused' }>,
     bytes: Uint8Array | undefined,
-    before: Uint8Array | undefined,
+    before: Extract<CurrentRecord, { kind: 'found' }> | undefined,
   ): 'record-too-large' | 'context-too-large' | undefined {
     if (bytes === undefined || decision.kind === 'replayed') return undefined;
     const bytesMax = decision.isRemoval === true ? Number.POSITIVE_INFINITY : this.#options.recordBytesMax;
-    return exceedsBounds(decision.record, bytes.length, before?.length ?? 0, bytesMax);
+    const exceeded = exceedsBounds(decision.record, bytes.length, before?.bytes.length ?? 0, bytesMax);
+    return exceeded === 'context-too-large' && mayExceedContext(before?.record, decision)
+      ? undefined
+      : exceeded;
   }
 
   #overfills(

@@ -22,8 +22,8 @@ import {
 } from './record.ts';
 import {
   type ContextTokens,
-  contextBytesMax,
   contextLength,
+  contextTokenBytesMax,
   decodeContext,
   decodeRecord,
   decodeRecordClock,
@@ -219,22 +219,22 @@ describe('context token', () => {
     expect(problemOf(Uint8Array.of(...token, 0))).not.toBe('none');
   });
 
-  test(`is limited to exactly ${contextBytesMax} bytes`, () => {
+  test(`is limited to exactly ${contextTokenBytesMax} bytes`, () => {
     // Each entry takes 13 bytes with a 4-byte counter. The last entry's epoch pads the token.
     const clockOf = (lastEpoch: number): Dot[] => [
-      ...Array.from({ length: 312 }, (_, i) => dot(i + 1, 1, 2 ** 27)),
-      dot(1000, lastEpoch, 2 ** 28),
+      ...Array.from({ length: 5038 }, (_, i) => dot(i + 1, 1, 2 ** 27)),
+      dot(10_000, lastEpoch, 2 ** 42),
     ];
     const size = (lastEpoch: number): number =>
       contextLength({ clock: clockOf(lastEpoch), dots: [], writtenAt: 2 ** 48 });
     const epochs = [1, 2 ** 14, 2 ** 21, 2 ** 28];
-    const fitting = epochs.filter((epoch) => size(epoch) === contextBytesMax);
-    const over = epochs.filter((epoch) => size(epoch) === contextBytesMax + 1);
+    const fitting = epochs.filter((epoch) => size(epoch) === contextTokenBytesMax);
+    const over = epochs.filter((epoch) => size(epoch) === contextTokenBytesMax + 1);
     expect([fitting.length, over.length]).toEqual([1, 1]);
     const at = (epoch = 0): Uint8Array =>
       encodeContext({ clock: clockOf(epoch), dots: [], writtenAt: 2 ** 48 }, binding, crc32);
     expect(problemOf(at(fitting[0]))).toBe('none');
-    expect(problemOf(at(over[0]))).toContain('4097 bytes');
+    expect(problemOf(at(over[0]))).toContain('65537 bytes');
   });
 
   test.for<[string, CausalContext, boolean]>([

@@ -288,8 +288,11 @@ export function isCounterInBounds({ replica, counter }: Dot): boolean {
   return counter <= (replica === revisionReplica ? counterMax : tokenCounterMax);
 }
 
-/** The maximum size of a context token, which is enough for about 300 actors. */
+/** The size to which writes may grow a key's context, which is enough for about 300 actors. */
 export const contextBytesMax = 4096;
+
+/** The maximum size of a token from a client. A merge joins the clocks of up to 15 replicas, and the result must remain usable. */
+export const contextTokenBytesMax: number = 16 * contextBytesMax;
 
 export function contextLength(context: CausalContext): number {
   return tokenLength(context, clockLength(context.clock));
@@ -321,7 +324,8 @@ export type DecodedContext =
 
 /** Returns problems instead of throwing, because tokens are untrusted client input. */
 export function decodeContext(token: Uint8Array, binding: Uint8Array, crc32: Crc32): DecodedContext {
-  if (token.length > contextBytesMax) return unreadable(`${token.length} bytes (at most ${contextBytesMax})`);
+  if (token.length > contextTokenBytesMax)
+    return unreadable(`${token.length} bytes (at most ${contextTokenBytesMax})`);
   if (token.length < 1 + bindingLength + 3 + crcLength) return unreadable('truncated');
   if (token[0] !== tokenFormat && token[0] !== closedTokenFormat)
     return unreadable('it is corrupt or from another version of Kindred');
@@ -375,8 +379,8 @@ export class ContextTokens {
   /** Returns undefined for an empty token. If the token is invalid, throws an OperationError that names `field`. */
   decode(token: Uint8Array, recordKey: Uint8Array, field: string): CausalContext | undefined {
     if (token.length === 0) return undefined;
-    if (token.length > contextBytesMax) {
-      const problem = `has ${grouped(token.length)} bytes; the limit is ${grouped(contextBytesMax)} bytes`;
+    if (token.length > contextTokenBytesMax) {
+      const problem = `has ${grouped(token.length)} bytes; the limit is ${grouped(contextTokenBytesMax)} bytes`;
       throw invalid(field, problem, 'context-invalid');
     }
     const decoded = decodeContext(token, this.#binding(recordKey), this.#crc32);

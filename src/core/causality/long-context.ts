@@ -1,0 +1,27 @@
+/** Decides which writes a key still accepts after merges have grown its context beyond `contextBytesMax`. */
+
+import { exists } from '../crdt/fields.ts';
+import { contextOf, type VersionedRecord } from './record.ts';
+import { contextLength, contextTokenBytesMax } from './record-codec.ts';
+
+/**
+ * Returns true if a write resolves siblings or removes data, and clients can still send the resulting context. Such a write may
+ * make the record larger, because a new version stores the writer's whole clock.
+ */
+export function mayExceedContext(
+  before: VersionedRecord | undefined,
+  { record, isRemoval }: { readonly record: VersionedRecord; readonly isRemoval?: boolean | undefined },
+): boolean {
+  if (before === undefined || contextLength(contextOf(record)) > contextTokenBytesMax) return false;
+  return (
+    isRemoval === true ||
+    record.versions.length < before.versions.length ||
+    valueCount(record) < valueCount(before)
+  );
+}
+
+function valueCount({ versions, state }: VersionedRecord): number {
+  return (
+    versions.filter(({ value }) => value !== undefined).length + (state?.fields.some(exists) === true ? 1 : 0)
+  );
+}
