@@ -7,7 +7,7 @@ import { systemEnv } from '../../env/system-env.ts';
 import { HintTransfer } from './hint-transfer.ts';
 
 /** Sets up hints for `a` and `b`. Only keys that start with `due` block the change. */
-async function start(isLeaving = false) {
+async function start(isLeaving = false, clock = systemEnv().clock) {
   const env = new FakeEnv();
   const store = await openStore();
   const targets = { a: new Target(), b: new Target() };
@@ -20,7 +20,7 @@ async function start(isLeaving = false) {
   const transfer = new HintTransfer({
     hints: store.hints,
     replay: replaying.replay,
-    env: systemEnv(),
+    env: { clock },
     log,
     metrics,
     layout,
@@ -113,4 +113,10 @@ test('hints that arrive during the wait block the change only if the node is lea
     layout.adopt();
     expect(await left()).toBe(a);
   }
+});
+
+test('waits for hints that were stored before the wall clock stepped back', async () => {
+  const { store, left } = await start(false, { monotonicMs: () => 0, wallMicros: () => 1_000 });
+  await store.write('due', 'v');
+  expect(await left()).toBe(a);
 });

@@ -58,11 +58,13 @@ export class HintTransfer {
 
   /** Returns a target whose undelivered hints block the membership change, if any. Rejects with EngineError. */
   async waitsFor(signal: AbortSignal): Promise<NodeId | undefined> {
-    const { hints, replay, env, log, layout } = this.#deps;
-    this.#sinceMicros ??= env.clock.wallMicros();
+    const { hints, replay, log, layout } = this.#deps;
+    const { number } = layout.map;
+    const sinceMicros = this.#sinceMicros ?? (await this.#latestMicros());
+    if (layout.map.number === number) this.#sinceMicros = sinceMicros;
     // Client writes may keep creating hints, so ignore hints that were stored after the wait began. They are replayed after the
     // membership change. The exception is a node that is leaving, which must wait for all of its hints.
-    const untilMicros = isLeaving(layout.map, layout.self.id) ? Number.POSITIVE_INFINITY : this.#sinceMicros;
+    const untilMicros = isLeaving(layout.map, layout.self.id) ? Number.POSITIVE_INFINITY : sinceMicros;
     for (const target of [...hints.targets().keys()]) {
       if (this.#givenUp.has(target) || !(await this.#hasDue(target, untilMicros, signal))) continue;
       if (replay.rejectedMs(target) < rejectedMsMax) return target;
@@ -73,6 +75,20 @@ export class HintTransfer {
       );
     }
     return undefined;
+  }
+
+  /** Returns the current time, or the time of the newest hint if the wall clock has stepped back since that hint was stored. */
+  async #latestMicros(): Promise<number> {
+    const { hints, env } = this.#deps;
+    let latest: HintOrder = { keptAtMicros: env.clock.wallMicros(), recordKey: new Uint8Array(0) };
+    for (const target of [...hints.targets().keys()]) {
+      let places: readonly HintOrder[];
+      do {
+        places = await hints.oldest(target, latest, pageSize);
+        latest = places.at(-1) ?? latest;
+      } while (places.length === pageSize);
+    }
+    return latest.keptAtMicros;
   }
 
   async #hasDue(target: NodeId, untilMicros: number, signal: AbortSignal): Promise<boolean> {
