@@ -21,7 +21,12 @@ import {
   withOwnMark,
 } from '../../src/core/repair/peer-exchanges.ts';
 import { stricterFence } from '../../src/core/repair/store-fence.ts';
-import { type Death, deathOf, type TombstoneTimes } from '../../src/core/repair/tombstone.ts';
+import {
+  type Death,
+  deathOf,
+  type TombstoneRules,
+  type TombstoneTimes,
+} from '../../src/core/repair/tombstone.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { StoreHandshakes } from './collection-handshakes.ts';
 import type { CollectionRules } from './collection-rules.ts';
@@ -199,11 +204,7 @@ class Model {
 
   #checked<Result>(
     node: Node,
-    rule: (
-      death: Death,
-      times: TombstoneTimes,
-      rules: { graceMs: number; nowMicros: number; nowMs: number },
-    ) => Result,
+    rule: (death: Death, times: TombstoneTimes, rules: TombstoneRules) => Result,
   ): Result | false {
     const { record, entry } = node.disk;
     const death = record === undefined ? undefined : deathOf(record);
@@ -218,7 +219,8 @@ class Model {
       collectableBeforeMs: least(kept.map(collectableBefore)),
       deletableBeforeMs: least(kept.map((each) => settledExchange(each, nowMs, graceMs)?.startedAtMs)),
     };
-    return rule(death, times, { graceMs, nowMicros: this.#wallMs(node) * 1_000, nowMs });
+    const nowMicros = this.#wallMs(node) * 1_000;
+    return rule(death, times, { graceMs, nowMicros, wallMicros: nowMicros, steadyMicros: nowMicros, nowMs });
   }
 
   #response(node: Node): VersionedRecord | undefined {

@@ -322,7 +322,17 @@ test('a record can be collected once its value is deleted or has expired', () =>
   a.update([count(1n)]);
   expect(death()).toBeUndefined();
   a.update([], { setsExpiry: true, expiresAt: 5_000 });
-  expect(death()).toEqual({ deadSinceMicros: 5_000, ttlMicros: 5_000 - (now + 2) });
+  expect(death()).toEqual({
+    deadSinceMicros: 5_000,
+    writtenAtMicros: now + 2,
+    expiresAtMicros: 5_000,
+    ttlMicros: 5_000 - (now + 1),
+  });
   a.write(undefined, overwrite);
-  expect(death()).toEqual({ deadSinceMicros: now + 3, ttlMicros: 0 });
+  expect(death()).toEqual({
+    deadSinceMicros: now + 3,
+    writtenAtMicros: now + 3,
+    expiresAtMicros: 0,
+    ttlMicros: 0,
+  });
 });

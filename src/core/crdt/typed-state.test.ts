@@ -144,13 +144,6 @@ test('the latest TTL change wins, but the earlier of two initial TTLs wins', () 
 });
 
 test('a key that is recreated on a replica that never saw it does not inherit the old expiry', () => {
-  const made = (replica: number, at: number, expiresAt: number | undefined): Holding => {
-    const dot = dotAt(1, replica);
-    const update = { expiresAt, setsExpiry: false, requestId: undefined, fingerprint: 0 };
-    const changes = [change('', 'count', BigInt(replica)), change('', 'flag', true)];
-    const write = { dot, writtenAt: at, hasSeen: () => true };
-    return { clock: [dot], state: updateState(undefined, { ...update, changes }, write, at) as TypedState };
-  };
   const deleted = ({ clock, state }: Holding): Holding => ({
     clock,
     state: deleteState(state, () => true, 70),
@@ -179,6 +172,47 @@ test('a key that is recreated on a replica that never saw it does not inherit th
   }
 });
 
+/** A hybrid time that is far ahead of the wall clock. */
+const ahead = 9_000;
+
+test.each<[string, Holding, Holding, count: number, expiresAt: number]>([
+  ['concurrent first updates both count', made(1, 10, 60, ahead), made(2, 11, 61, ahead + 1), 3, 60],
+  ['a nearly expired value still counts', made(1, 10, 60), made(2, 50, 100, 70), 3, 60],
+  ['first updates by release 0.3.0 both count', made(1, ahead, 60), made(2, ahead + 1, 61), 3, 61],
+  ['first updates by two releases both count', made(1, ahead, 60), made(2, 11, 61, ahead + 1), 3, 61],
+  ['an expired key is recreated', made(1, 10, 60, ahead + 1), made(2, 100, 160, ahead), 2, 160],
+  ['a deleted key is recreated', deletedAhead(made(1, 10, 120)), made(2, 100, 160, ahead - 1), 2, 160],
+  ['a key that release 0.3.0 touched is recreated', touchedAhead(made(1, 10, 60)), made(2, 100, 160), 2, 160],
+])('while the hybrid clock is ahead, %s', (_name, one, other, count, expiresAt) => {
+  const both = merged(one, other);
+  expect([shown(both.state)[0], both.state.expiry.expiresAt]).toEqual([` count ${count}`, expiresAt]);
+  expect(merged(other, one)).toEqual(both);
+  for (const part of [one, other]) expect(merged(both, part).state).toBe(both.state);
+});
+
+test('a touch overrides the expiry that it has seen, even if the wall clock has moved back', () => {
+  const before = touchedAhead(made(1, 10, 60));
+  const state = updated([[]], { from: before.state, at: 20, expiresAt: 50, setsExpiry: true }) as TypedState;
+  expect(merged(before, { clock: [dotAt(11)], state }).state.expiry.expiresAt).toBe(50);
+});
+
+/** Creates the key on a replica whose wall clock shows `at`. */
+function made(replica: number, at: number, expiresAt: number | undefined, writtenAt = at): Holding {
+  const dot = dotAt(1, replica);
+  const update = { expiresAt, setsExpiry: false, requestId: undefined, fingerprint: 0 };
+  const changes = [change('', 'count', BigInt(replica)), change('', 'flag', true)];
+  const write = { dot, writtenAt, hasSeen: () => true };
+  return { clock: [dot], state: updateState(undefined, { ...update, changes }, write, at) };
+}
+
+function deletedAhead({ clock, state }: Holding): Holding {
+  return { clock, state: deleteState(state, () => true, ahead) };
+}
+
+function touchedAhead({ clock, state }: Holding): Holding {
+  return { clock, state: { ...state, expiry: { ...state.expiry, isFirst: false, setAt: ahead } } };
+}
+
 interface Holding {
   readonly clock: VectorClock;
   readonly state: TypedState;
@@ -192,10 +226,20 @@ function merged(a: Holding, b: Holding): Holding {
 test('a state stops being live when it is deleted or expires', () => {
   const state = updated([[change('', 'count', 3n)]]) as TypedState;
   expect(deathOfState(state)).toBeUndefined();
-  expect(deathOfState(deleteState(state, () => true, 70))).toEqual({ deadSinceMicros: 70, ttlMicros: 0 });
+  expect(deathOfState(deleteState(state, () => true, 70))).toEqual({
+    deadSinceMicros: 70,
+    writtenAtMicros: 70,
+    expiresAtMicros: 0,
+    ttlMicros: 0,
+  });
   expect(deathOfState(deleteState(state, () => false, 70))).toBeUndefined();
   const expiring = updated([[change('', 'count', 3n)]], { expiresAt: 100 }) as TypedState;
-  expect(deathOfState(expiring)).toEqual({ deadSinceMicros: 100, ttlMicros: 99 });
+  expect(deathOfState(expiring)).toEqual({
+    deadSinceMicros: 100,
+    writtenAtMicros: 1,
+    expiresAtMicros: 100,
+    ttlMicros: 100,
+  });
   for (const one of [state, expiring, deleteState(expiring, () => true, 70)]) {
     const encoded = encodedBy(one, [dotAt(1)]);
     expect(deathOfEncodedState(new StateReader(new ByteReader(encoded), [dotAt(1)]))).toEqual(

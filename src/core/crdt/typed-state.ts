@@ -7,7 +7,7 @@
  */
 
 import { type ByteReader, MalformedError } from '../binary.ts';
-import { compareDots, covers, descends, type VectorClock } from '../causality/clocks.ts';
+import { compareDots, counterOf, covers, descends, type VectorClock } from '../causality/clocks.ts';
 import type { Clocks, HasSeen, Write } from './data-type.ts';
 import {
   type Change,
@@ -30,6 +30,10 @@ import type { StateReader, StateWriter } from './state-codec.ts';
  */
 export interface StateExpiry {
   readonly isFirst: boolean;
+  /**
+   * When the expiry was set. This is a wall-clock time, because it is compared with `expiresAt`, but it is always later than that of
+   * the expiry that it replaced. Releases up to 0.3.0 used the hybrid clock.
+   */
   readonly setAt: number;
   /** Microseconds since 1970, or `undefined` if the state never expires. */
   readonly expiresAt: number | undefined;
@@ -75,8 +79,8 @@ export function mergeStates(
 ): TypedState | undefined {
   if (a === undefined && b === undefined) return undefined;
   if (a !== undefined && b !== undefined) {
-    if (hasEndedBefore(a, b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
-    if (hasEndedBefore(b, a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
+    if (hasEndedBefore(a, b, clocks.a, clocks.b)) return mergeInto(endedBefore(a, b, clocks.b), b, clocks);
+    if (hasEndedBefore(b, a, clocks.b, clocks.a)) return mergeInto(a, endedBefore(b, a, clocks.a), clocks);
     // Fast path: usually `b` descends from `a`, so the result is just `b`.
     if (!descends(clocks.a, clocks.b) && mergeInto(b, a, { a: clocks.b, b: clocks.a }) === b) return b;
   }
@@ -100,6 +104,7 @@ export function updateState(
   // An update to an expired value starts from an empty state. A touch (an update without changes) is the exception: the value was
   // still live when the caller read it a moment ago, so the touch must preserve the fields.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
+  const setAt = state === undefined ? nowMicros : Math.max(nowMicros, state.expiry.setAt + 1);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
     fields: changes.reduce((fields, change) => changeFields(fields, change, write), start),
@@ -107,7 +112,7 @@ export function updateState(
     expiry:
       lives && !setsExpiry
         ? before.expiry
-        : { isFirst: state === undefined && !setsExpiry, setAt: writtenAt, expiresAt },
+        : { isFirst: state === undefined && !setsExpiry, setAt, expiresAt },
     updates: known === undefined ? before.updates : withLatest(before.updates, known),
   };
 }
@@ -130,9 +135,11 @@ export function updateOfRequest(
   return state?.updates.find((update) => update.isOf(requestId));
 }
 
-/** The time at which a state was deleted or expires, and the state's TTL. The time may be in the future. */
+/** When a state was deleted or expires. `Death` in core/repair/tombstone.ts describes the fields. */
 export interface StateDeath {
   readonly deadSinceMicros: number;
+  readonly writtenAtMicros: number;
+  readonly expiresAtMicros: number;
   readonly ttlMicros: number;
 }
 
@@ -188,9 +195,15 @@ function readHead(reader: Pick<ByteReader, 'varint'>): Head {
 }
 
 function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): StateDeath | undefined {
-  if (!lives) return { deadSinceMicros: changedAt, ttlMicros: 0 };
+  if (!lives)
+    return { deadSinceMicros: changedAt, writtenAtMicros: changedAt, expiresAtMicros: 0, ttlMicros: 0 };
   if (expiresAt === undefined) return undefined;
-  return { deadSinceMicros: expiresAt, ttlMicros: Math.max(0, expiresAt - setAt) };
+  return {
+    deadSinceMicros: expiresAt,
+    writtenAtMicros: changedAt,
+    expiresAtMicros: expiresAt,
+    ttlMicros: Math.max(0, expiresAt - setAt),
+  };
 }
 
 /**
@@ -198,10 +211,19 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
  * the second state. The old expiry must not apply to the new value. If several replicas recreate the key, the merge order may
  * decide what survives, but the replicas still converge.
  */
-function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: next }: TypedState): boolean {
-  if (!next.isFirst || next.setAt <= expiry.setAt || next.expiresAt === expiry.expiresAt) return false;
-  const endedAt = fields.some(exists) ? expiry.expiresAt : changedAt;
-  return endedAt !== undefined && endedAt <= next.setAt;
+function hasEndedBefore(
+  { fields, expiry }: TypedState,
+  { expiry: next }: TypedState,
+  clock: VectorClock,
+  nextClock: VectorClock,
+): boolean {
+  if (!next.isFirst || next.expiresAt === expiry.expiresAt) return false;
+  const isSetLater = next.setAt > expiry.setAt;
+  // A deletion has only a hybrid timestamp, which can't be compared with `setAt`, so check what the deleted state has seen.
+  if (!fields.some(exists)) return isSetLater && !descends(clock, nextClock);
+  if (expiry.expiresAt === undefined || expiry.expiresAt > next.setAt) return false;
+  // A touch may be dated in the future, but it wasn't meant for a value with which it shares no history.
+  return isSetLater || (!expiry.isFirst && nextClock.every((actor) => counterOf(clock, actor) === 0));
 }
 
 /**
@@ -209,8 +231,15 @@ function hasEndedBefore({ fields, changedAt, expiry }: TypedState, { expiry: nex
  * clock of the replica that recreated the key.
  */
 function endedBefore(state: TypedState, { expiry }: TypedState, known: VectorClock): TypedState {
+  const { expiresAt } = expiry;
+  const setAt = Math.max(expiry.setAt, state.expiry.setAt + 1);
+  // A key can't expire before it is created, so this `setAt` came from a hybrid clock that was ahead. The old state may be live.
+  if (expiresAt !== undefined && expiresAt <= expiry.setAt && state.fields.some(exists)) {
+    const later = Math.max(expiresAt, state.expiry.expiresAt ?? 0);
+    return { ...state, expiry: { isFirst: false, setAt, expiresAt: later } };
+  }
   const fields = clearFields(state.fields, [], (dot) => !covers(known, dot));
-  return { ...state, fields, expiry: { ...expiry, isFirst: false } };
+  return { ...state, fields, expiry: { isFirst: false, setAt, expiresAt } };
 }
 
 /** Returns `a` itself if `b` adds nothing. */

@@ -33,19 +33,33 @@ const value = new Uint8Array([1]);
 
 test.each([
   ['a value', [version({ value })], undefined],
-  ['a deletion', [version({})], { deadSinceMicros: 5_000_000, ttlMicros: 0 }],
+  [
+    'a deletion',
+    [version({})],
+    { deadSinceMicros: 5_000_000, writtenAtMicros: 5_000_000, expiresAtMicros: 0, ttlMicros: 0 },
+  ],
   ['a deletion and a value', [version({}), version({ value })], undefined],
   [
     'an expiry',
     [version({ value, expiresAt: 9_000_000 })],
-    { deadSinceMicros: 9_000_000, ttlMicros: 4_000_000 },
+    {
+      deadSinceMicros: 9_000_000,
+      writtenAtMicros: 5_000_000,
+      expiresAtMicros: 9_000_000,
+      ttlMicros: 4_000_000,
+    },
   ],
   [
     'an expiry and a later deletion',
     [version({ value, expiresAt: 6_000_000 }), version({ writtenAt: 8_000_000 })],
-    { deadSinceMicros: 8_000_000, ttlMicros: 1_000_000 },
+    {
+      deadSinceMicros: 8_000_000,
+      writtenAtMicros: 8_000_000,
+      expiresAtMicros: 6_000_000,
+      ttlMicros: 1_000_000,
+    },
   ],
-  ['no version at all', [], { deadSinceMicros: 0, ttlMicros: 0 }],
+  ['no version at all', [], { deadSinceMicros: 0, writtenAtMicros: 0, expiresAtMicros: 0, ttlMicros: 0 }],
 ])('%s', (_name, versions, death) => {
   expect(deathOf({ versions })).toEqual(death);
 });
@@ -63,14 +77,14 @@ test('gives the same result for an encoded record', () => {
   }
 });
 
-const deletion = { deadSinceMicros: 5_000_000, ttlMicros: 0 };
+const deletion = { deadSinceMicros: 5_000_000, writtenAtMicros: 5_000_000, expiresAtMicros: 0, ttlMicros: 0 };
 const all: TombstoneTimes = {
   arrivedAtMs: 100,
   confirmedBeforeMs: 101,
   collectableBeforeMs: 101,
   deletableBeforeMs: 101,
 };
-const rules = { graceMs, nowMicros: 6_000_001, nowMs: 1_100 };
+const rules = { graceMs, nowMicros: 6_000_001, wallMicros: 3_000_000, steadyMicros: 3_000_000, nowMs: 1_100 };
 
 test('all conditions hold', () => {
   expect(isAged(deletion, rules)).toBe(true);
@@ -87,6 +101,7 @@ test.each<[string, Partial<TombstoneTimes>, Partial<typeof rules>, Partial<typeo
     {},
     {},
   ],
+  ['the grace period of a value has not passed by the wall clock', {}, {}, { expiresAtMicros: 2_000_000 }],
   ['one replica has never synced', { collectableBeforeMs: undefined, deletableBeforeMs: undefined }, {}, {}],
   ['the arrival time is unknown', { arrivedAtMs: undefined }, {}, {}],
   ['the record arrived less than a grace period ago', {}, { nowMs: 1_099 }, {}],

@@ -5,14 +5,16 @@
  *
  * Each of these states implies the ones before it, except that a record can be confirmed before it is aged:
  * - perishable: every version, and any CRDT state, is deleted or has an expiry. Only such records are collected.
- * - aged: dead for longer than the grace period, as measured by the hybrid clock. This says nothing about other replicas.
+ * - aged: dead for longer than the grace period. This says nothing about other replicas.
  * - confirmed: this node has synced with every other replica since the record arrived. Listings omit records that are aged and
  *   confirmed, so replicas that have collected the record don't get it back from those that haven't.
  * - collectable: a further grace period of running time has passed (peer-exchanges.ts), so no older message or hint is in flight,
  *   and the other stores are fenced. Reads report the key as absent.
  * - deletable: a little more time has passed, so all replicas report the key as absent before any of them removes it.
  *
- * Fields that end in `Micros` use the hybrid clock. Those that end in `Ms` use running time, the store's total uptime.
+ * Write timestamps come from the hybrid clock, and expiration times from the wall clock. If the wall clock was once ahead, the
+ * hybrid clock stays ahead, so it can never show that a value has expired. Fields that end in `Ms` use running time, the store's
+ * total uptime.
  */
 
 import { ByteReader } from '../binary.ts';
@@ -25,29 +27,41 @@ import type { Bucket } from '../layout/bucket.ts';
 export interface Death {
   /** The time at which all of the record's versions are deleted or expired. It may be in the future. 0 if there are no versions. */
   readonly deadSinceMicros: number;
-  /** The longest TTL among the versions, or 0 if all are deletions. */
+  /** The latest timestamp of any version, on the hybrid clock. */
+  readonly writtenAtMicros: number;
+  /** When the last value expires, on the wall clock. 0 if all versions are deletions. */
+  readonly expiresAtMicros: number;
+  /** A lower bound on the longest TTL. It can be 0 for a live value that was written while the hybrid clock was ahead. */
   readonly ttlMicros: number;
 }
 
 /** Returns when all of a record's versions will be deleted or expired, or `undefined` if one of them never expires. */
 export function deathOf({ versions, state }: Pick<VersionedRecord, 'versions' | 'state'>): Death | undefined {
-  let deadSinceMicros = 0;
-  let ttlMicros = 0;
+  let death = noVersions;
   for (const { value, writtenAt, expiresAt } of versions) {
     if (value !== undefined && expiresAt === undefined) return undefined;
     // A deletion marker counts as dead as soon as it is written, even if it has an expiration time.
-    const died = value === undefined ? writtenAt : (expiresAt as number);
-    if (died > deadSinceMicros) deadSinceMicros = died;
-    if (died - writtenAt > ttlMicros) ttlMicros = died - writtenAt;
+    death = laterDeath(death, deathOfVersion(writtenAt, value === undefined ? undefined : expiresAt));
   }
-  const death = { deadSinceMicros, ttlMicros };
-  return state === undefined ? death : laterDeath(death, deathOfState(state));
+  const ofState = state === undefined ? noVersions : deathOfState(state);
+  return ofState && laterDeath(ofState, death);
 }
 
-function laterDeath(death: Death, other: Death | undefined): Death | undefined {
-  if (other === undefined) return undefined;
+const noVersions: Death = { deadSinceMicros: 0, writtenAtMicros: 0, expiresAtMicros: 0, ttlMicros: 0 };
+
+/** `expiresAt` is `undefined` for a deletion. */
+function deathOfVersion(writtenAt: number, expiresAt: number | undefined): Death {
+  const deadSinceMicros = expiresAt ?? writtenAt;
+  const ttlMicros = Math.max(0, deadSinceMicros - writtenAt);
+  return { deadSinceMicros, writtenAtMicros: writtenAt, expiresAtMicros: expiresAt ?? 0, ttlMicros };
+}
+
+function laterDeath(death: Death, other: Death): Death {
+  if (death === noVersions) return other;
   return {
     deadSinceMicros: Math.max(death.deadSinceMicros, other.deadSinceMicros),
+    writtenAtMicros: Math.max(death.writtenAtMicros, other.writtenAtMicros),
+    expiresAtMicros: Math.max(death.expiresAtMicros, other.expiresAtMicros),
     ttlMicros: Math.max(death.ttlMicros, other.ttlMicros),
   };
 }
@@ -67,8 +81,7 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
     reader.varint();
     reader.varint();
   }
-  let deadSinceMicros = 0;
-  let ttlMicros = 0;
+  let death = noVersions;
   for (let left = reader.varint(); left > 0; left--) {
     const actor = reader.varint();
     if (clock?.[actor]?.counter === allWrites) reader.varint();
@@ -82,14 +95,12 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
     }
     const writtenAt = reader.varint();
     if (flags & flagRequestId) reader.skip(requestIdLength);
-    const expiresAt = flags & flagExpiry ? reader.varint() : writtenAt;
+    const expiresAt = flags & flagExpiry ? reader.varint() : undefined;
     if (!isDeletion) reader.skip(reader.varint());
-    const died = isDeletion ? writtenAt : expiresAt;
-    if (died > deadSinceMicros) deadSinceMicros = died;
-    if (died - writtenAt > ttlMicros) ttlMicros = died - writtenAt;
+    death = laterDeath(death, deathOfVersion(writtenAt, isDeletion ? undefined : expiresAt));
   }
-  const death = { deadSinceMicros, ttlMicros };
-  return format > formatsWithoutState ? laterDeath(death, deathOfEncodedState(reader)) : death;
+  const ofState = format > formatsWithoutState ? deathOfEncodedState(reader) : noVersions;
+  return ofState && laterDeath(ofState, death);
 }
 
 /** These constants match the frozen format in record-codec.ts. */
@@ -122,15 +133,20 @@ export interface TombstoneRules {
   readonly graceMs: number;
   /** The hybrid clock. */
   readonly nowMicros: number;
+  readonly wallMicros: number;
+  /** The wall clock without its recent forward steps (steady-clock.ts). */
+  readonly steadyMicros: number;
   /** This store's running time. */
   readonly nowMs: number;
 }
 
 const microsPerMs = 1_000;
 
-/** Whether the record has been dead for longer than the grace period, as measured by the hybrid clock. */
-export function isAged({ deadSinceMicros }: Death, { graceMs, nowMicros }: TombstoneRules): boolean {
-  return nowMicros - deadSinceMicros > graceMs * microsPerMs;
+/** Whether the record has been dead for longer than the grace period. */
+export function isAged(death: Death, { graceMs, nowMicros, wallMicros }: TombstoneRules): boolean {
+  const graceMicros = graceMs * microsPerMs;
+  if (nowMicros - death.deadSinceMicros <= graceMicros) return false;
+  return death.expiresAtMicros === 0 || wallMicros - death.expiresAtMicros > graceMicros;
 }
 
 /**
@@ -151,8 +167,8 @@ export function isDeletable(death: Death, times: TombstoneTimes, rules: Tombston
 }
 
 /**
- * Returns true if it is certain that no collected tombstone supersedes the record. Every collected tombstone was deleted or expired
- * by `diedMicros`.
+ * Returns true if it is certain that no collected tombstone supersedes the record. Every collected tombstone was written by
+ * `diedMicros`.
  *
  * Under last-write-wins, it's enough that all versions were written after that time. Under other policies, a fast clock could make
  * an old version look new, so each version's dot must also satisfy `isNeverCollected`. That callback returns true if a tombstone
@@ -182,6 +198,8 @@ function hasPassed(
 ): boolean {
   if (!isAged(death, rules) || !isBefore(times.arrivedAtMs, beforeMs)) return false;
   // The wall clock may be wrong by years, so this store's running time must also show that the record has expired.
+  // `ttlMicros` may be too short to ensure that, so a recent forward step of the wall clock is ignored as well.
+  if (death.expiresAtMicros > rules.steadyMicros) return false;
   const livedMs = rules.nowMs - (times.arrivedAtMs as number);
   return livedMs >= death.ttlMicros / microsPerMs + rules.graceMs;
 }

@@ -13,7 +13,7 @@ export function isLiveRecord(bytes: Uint8Array, nowMicros: number): boolean {
   const death = deathOfEncoded(bytes);
   if (death === undefined) return true;
   // A tombstone is dead regardless of its timestamp, which may be in the future if the writer's clock is ahead of the local one.
-  if (death.ttlMicros === 0 || death.deadSinceMicros <= nowMicros) return false;
+  if (death.expiresAtMicros <= nowMicros) return false;
   return hasLiveValue(decodeRecord(bytes), nowMicros);
 }
 

@@ -28,7 +28,7 @@ export interface Tombstones {
 
 /** Loads the log of successful anti-entropy exchanges. Rejects with EngineError. */
 export async function trackTombstones(
-  { log, layout }: Foundation,
+  { env, log, layout }: Foundation,
   { store, clock, replica }: { store: DataStore; clock: HybridClock; replica: Replica },
   { tombstones: { graceMs } }: Config,
 ): Promise<TombstoneTracking> {
@@ -38,7 +38,8 @@ export async function trackTombstones(
   const deps = { log, layout, identity, index, clock, replica, runningMs, onError };
   const exchanges = await openExchangeLog({ ...deps, store: store.comparisons }, graceMs);
   identity.running.atLeast(exchanges.latestMs);
-  const policy = new TombstonePolicy({ ...deps, exchanges }, graceMs);
+  const wallMicros = (): number => env.clock.wallMicros();
+  const policy = new TombstonePolicy({ ...deps, exchanges, wallMicros }, graceMs);
   return {
     exchanges,
     policy,

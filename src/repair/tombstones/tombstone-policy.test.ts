@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib';
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { encodeRecord } from '../../core/causality/record-codec.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { nextReplicaId, nodeId, partitionId, replicaId } from '../../core/identity.ts';
@@ -30,6 +30,8 @@ function policyWith(dependencies: object, layout: object = {}): TombstonePolicy 
     layout: Object.setPrototypeOf(layout, defaults),
     identity: { replicaId: self },
     clock: { now: 1e12 },
+    wallMicros: () => 1e12,
+    runningMs: () => 0,
     ...dependencies,
   };
   return new TombstonePolicy(all as unknown as TombstonePolicyDependencies, 1_000);
@@ -212,4 +214,56 @@ test('does not recheck all pending tombstones on every write when the disk is sl
       deletion,
     );
   expect(lookups).toBeLessThan(2 * count);
+});
+
+describe('a value with a TTL of 60 s that was written while the hybrid clock was ahead', () => {
+  const aheadMicros = 1e12;
+  const dot = { replica: replicaId(self), epoch: 1, counter: 1 };
+  const version = {
+    dot,
+    clock: [],
+    value: Uint8Array.of(7),
+    writtenAt: aheadMicros,
+    expiresAt: 60e6,
+    requestId: undefined,
+  };
+  const record = encodeRecord({ clock: [dot], versions: [version] }, crc32);
+
+  /** Returns a function that sets the running time and the wall clock, and returns the policy. */
+  function holding(): (runningMs: number, wallMs?: number) => TombstonePolicy {
+    let now = { runningMs: 1, wallMs: 1 };
+    const compared = { confirmedBeforeMs: 2, collectableBeforeMs: 2, deletableBeforeMs: 2, collectedMark: 1 };
+    const policy = policyWith({
+      exchanges: { of: () => compared },
+      index: { arrivedAtMs: () => 1 },
+      runningMs: () => now.runningMs,
+      wallMicros: () => now.wallMs * 1_000,
+    });
+    return (runningMs, wallMs = runningMs) => {
+      now = { runningMs, wallMs };
+      return policy;
+    };
+  }
+
+  test('is kept until a grace period after it expires', () => {
+    const at = holding();
+    expect(at(59_000).isCollectable(place, record)).toBe(false);
+    expect(at(61_000).stateOf(place, record).kind).toBe('waiting');
+    expect(at(61_001).stateOf(place, record).kind).toBe('deletable');
+  });
+
+  test('survives another forward step, unless the step outlasts the grace period', () => {
+    const at = holding();
+    for (const ms of [5_000, 5_999]) expect(at(ms, ms + 1e6).stateOf(place, record).kind).toBe('waiting');
+    expect(at(6_000, 6_000 + 1e6).stateOf(place, record).kind).toBe('deletable');
+  });
+
+  test('still blocks late hints for the values that it replaced after it is collected', () => {
+    const policy = holding()(70_000);
+    const state = policy.stateOf(place, record);
+    const replaced = { ...version, writtenAt: aheadMicros - 1, expiresAt: undefined };
+    const hint = encodeRecord({ clock: [dot], versions: [replaced] }, crc32);
+    if (state.kind !== 'deletable') throw new Error(`the record is ${state.kind}`);
+    expect(policy.outlives(lastWriteWins, hint, state.collected)).toBe(false);
+  });
 });

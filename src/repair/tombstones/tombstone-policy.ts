@@ -16,6 +16,7 @@ import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
 import { isHintOutdated } from '../../core/repair/hint.ts';
+import { SteadyClock } from '../../core/repair/steady-clock.ts';
 import {
   deathOfEncoded,
   isAged,
@@ -43,6 +44,7 @@ export interface TombstonePolicyDependencies {
   readonly exchanges: Pick<ExchangeLog, 'of' | 'mayBeElsewhere' | 'isElsewhere' | 'ownersChanged'>;
   readonly replica: { isPending(recordKey: Uint8Array): boolean };
   readonly clock: Pick<HybridClock, 'now'>;
+  readonly wallMicros: () => number;
   /** Returns the running time of this node's store: its total uptime across restarts. */
   readonly runningMs: () => number;
   /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
@@ -77,6 +79,7 @@ const arrivingMin = 4_096;
 export class TombstonePolicy {
   readonly #deps: TombstonePolicyDependencies;
   readonly #graceMs: number;
+  readonly #steady: SteadyClock;
   /** Tombstones that hadn't reached the disk at the last check, with the times of their first and last writes. */
   readonly #arriving = new Map<
     string,
@@ -94,6 +97,8 @@ export class TombstonePolicy {
   constructor(dependencies: TombstonePolicyDependencies, graceMs: number) {
     this.#deps = dependencies;
     this.#graceMs = graceMs;
+    this.#steady = new SteadyClock(graceMs);
+    this.#steady.observe(dependencies.wallMicros(), dependencies.runningMs());
     this.#bucketNames = new Set(dependencies.layout.buckets.keys());
   }
 
@@ -198,8 +203,10 @@ export class TombstonePolicy {
     const times = this.#times(place, digest64(record));
     if (this.#isKnownElsewhere(place, record)) return { kind: 'waiting', overdue: false };
     if (isDeletable(death, times, rules)) {
+      // Hints are compared by their timestamps, and a value's timestamp can be later than its expiration time.
+      const latestMicros = Math.max(death.deadSinceMicros, death.writtenAtMicros);
       // Round the deletion time up by a fraction of the grace period, so that most removals don't have to persist a new maximum.
-      const diedMicros = Math.ceil(death.deadSinceMicros / aheadMicros(rules) + 1) * aheadMicros(rules);
+      const diedMicros = Math.ceil(latestMicros / aheadMicros(rules) + 1) * aheadMicros(rules);
       return { kind: 'deletable', collected: { mark: times.collectedMark, diedMicros } };
     }
     if (isCollectable(death, times, rules)) return { kind: 'collectable' };
@@ -248,8 +255,9 @@ export class TombstonePolicy {
   }
 
   #arrived(partition: PartitionId, recordKey: Uint8Array, digest: Uint8Array): void {
-    const { index, runningMs, onError } = this.#deps;
+    const { index, wallMicros, runningMs, onError } = this.#deps;
     const atMs = runningMs();
+    this.#steady.observe(wallMicros(), atMs);
     if (this.#arriving.size >= this.#checkAt) this.#dropStored();
     const name = mapKeyOf(recordKey);
     // If the key has two pending writes, keep the earlier time. Otherwise an exchange could appear to cover a write that isn't on
@@ -290,7 +298,10 @@ export class TombstonePolicy {
 
   #rules(): TombstoneRules {
     const { clock, runningMs } = this.#deps;
-    return { graceMs: this.#graceMs, nowMicros: clock.now, nowMs: runningMs() };
+    const wallMicros = this.#deps.wallMicros();
+    const nowMs = runningMs();
+    const steadyMicros = this.#steady.observe(wallMicros, nowMs);
+    return { graceMs: this.#graceMs, nowMicros: clock.now, wallMicros, steadyMicros, nowMs };
   }
 
   #times(place: CheckedPlace, digest: Uint8Array): TombstoneTimes & ReplicasCompared {
