@@ -36,6 +36,7 @@ const simulatorCheckers = [
   'copies-at-heal',
   'resources-at-rest',
   'collection-is-safe',
+  'no-early-expiry',
   'hint-kept-until-confirmed',
   'exchange-ends-durable',
   'failure-noticed',

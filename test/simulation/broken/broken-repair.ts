@@ -136,11 +136,6 @@ export const brokenRepair: readonly BrokenVersion[] = [
     patches: [
       {
         file: 'src/node/wiring/wire-tombstones.ts',
-        was: '{ log, layout }: Foundation,',
-        becomes: '{ env, log, layout }: Foundation,',
-      },
-      {
-        file: 'src/node/wiring/wire-tombstones.ts',
         was: 'const runningMs = (): number => identity.running.now();',
         becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
       },
@@ -149,6 +144,20 @@ export const brokenRepair: readonly BrokenVersion[] = [
         was: 'const runningMs = (): number => store.identity.running.now();',
         becomes: 'const runningMs = (): number => env.clock.wallMicros() / 1_000;',
       },
+    ],
+  },
+  {
+    name: 'expiry-by-the-hybrid-clock',
+    bug: 'garbage collection compares expiration times with the hybrid clock, which stays ahead after the wall clock is corrected',
+    repeats: 'earlier releases of Kindred',
+    profile: 'clock-steps',
+    patches: [
+      {
+        file: 'src/node/wiring/wire-tombstones.ts',
+        was: 'const wallMicros = (): number => env.clock.wallMicros();',
+        becomes: 'const wallMicros = (): number => clock.now;',
+      },
+      { file: tombstone, was: 'if (death.expiresAtMicros > rules.steadyMicros) return false;', becomes: '' },
     ],
   },
   {

@@ -15,6 +15,8 @@ export class SimulatedClock implements Clock {
   #wallOffsetMicros: number;
   #stoppedAtMicros: number | undefined;
   #errorMicrosMax = 0;
+  /** What the wall clock showed just before each time that it was set. */
+  readonly #peaks: { readonly atMs: number; readonly wallMicros: number }[] = [];
 
   constructor(
     scheduler: Scheduler,
@@ -47,12 +49,19 @@ export class SimulatedClock implements Clock {
     return Math.floor(micros / 1000) * 1000;
   }
 
+  /** Returns the latest time that the wall clock has shown since the virtual time `sinceMs`. */
+  wallMicrosMax(sinceMs: number): number {
+    const peaks = this.#peaks.filter(({ atMs }) => atMs >= sinceMs);
+    return Math.max(this.wallMicros(), ...peaks.map(({ wallMicros }) => wallMicros));
+  }
+
   /** Converts a duration on this clock to virtual time. */
   worldMicros(micros: number): number {
     return micros / this.#rate;
   }
 
   jump(byMicros: number): void {
+    this.#notePeak();
     this.#noteError();
     this.#wallOffsetMicros += byMicros;
     if (this.#stoppedAtMicros !== undefined) this.#stoppedAtMicros += byMicros;
@@ -73,9 +82,14 @@ export class SimulatedClock implements Clock {
 
   /** Corrects the wall clock. */
   repair(): void {
+    this.#notePeak();
     this.#noteError();
     this.#stoppedAtMicros = undefined;
     this.#wallOffsetMicros += epochMicros + this.#scheduler.nowMicros - this.#runningWallMicros();
+  }
+
+  #notePeak(): void {
+    this.#peaks.push({ atMs: this.#scheduler.nowMicros / 1000, wallMicros: this.wallMicros() });
   }
 
   /** The error is linear between changes, so its maximum occurs at a change. */

@@ -36,6 +36,8 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   churn: 0,
   copies: 0,
   addresses: 0,
+  // From seed 1,000 on, a tenth of the other seeds step their clocks too.
+  'clock-steps': 0,
   regions: 0,
 };
 /** The percentage of all seeds that have membership changes. */

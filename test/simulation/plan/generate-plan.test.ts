@@ -34,6 +34,7 @@ test('every profile gets its share of seeds, without affecting the mixed plans',
         (profile) =>
           ![
             'addresses',
+            'clock-steps',
             'upgrade',
             'updates',
             'linearizable',
@@ -70,6 +71,7 @@ test('every seed includes the main fault of its profile', () => {
   each('wiped-disk', 'wipe');
   each('restored-disk', 'restore');
   each('skew', 'clock-jump', 'clock-stop');
+  each('clock-steps', 'clock-step');
   each('slow-peers', 'slow-link', 'slow-disk', 'slow-process');
   for (const found of kinds('quiet')) expect(found.size).toBe(0);
 });

@@ -6,6 +6,7 @@
 import type { RarePath } from '../../../src/env/rare-path.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { withMoves } from './address-moves.ts';
+import { withClockSteps } from './clock-steps.ts';
 import { drawFaults, type FaultConstraints } from './draw-faults.ts';
 import { drawProfile, drawRepair, drawTrial, isLong, withClosedEpochs } from './draw-profile.ts';
 import { drawReconfiguration, isReconfiguration, reconfigurationProfiles } from './draw-reconfiguration.ts';
@@ -30,6 +31,7 @@ import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-cl
 /** Separates the plan's random stream from the world's. */
 const planStream = 0x1_0000_0000 * 0x706c;
 const addressesStream = 0x1_0000_0000 * 0x6164;
+const clockStepsStream = 0x1_0000_0000 * 0x6373;
 const profileStream = 0x1_0000_0000 * 0x7072;
 const changingStream = 0x1_0000_0000 * 0x726d;
 const reconfigurationStream = 0x1_0000_0000 * 0x7263;
@@ -145,6 +147,11 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
     const story = new SeededRandom(seed + addressesStream).pick(stories);
     return { ...withMoves(planOf(seed, story), 100), profile: 'addresses' };
   }
+  if (about === 'clock-steps') {
+    const random = new SeededRandom(seed + clockStepsStream);
+    const story = random.pick(random.percent(50) ? (['deletes', 'everything'] as const) : stories);
+    return { ...withClockSteps(planOf(seed, story), 100), profile: 'clock-steps' };
+  }
   if (about === 'linearizable') {
     const random = new SeededRandom(seed + linearizableStream);
     const story = storyOf(seed);
@@ -221,7 +228,8 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   const partitions = rots ? Math.min(drawnPartitions, corruptedPartitionsMax) : drawnPartitions;
   const plan = rots || changes === undefined ? { ...drawnPlan, partitions } : duringChanges(drawnPlan);
   const closing = withClosedEpochs(new SeededRandom(seed + closingStream), plan);
-  return withSharedReads(mayHaveUpdaters(closing));
+  const mayStep = about === undefined && !isQuiet && seed >= firstSeedWithUpdates;
+  return withClockSteps(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0);
 }
 
 /** Adds CRDT clients to `updates` seeds and to half of the later seeds. Earlier releases don't support them. */
@@ -264,6 +272,7 @@ function drawFaultsOf(
 ): readonly FaultPlan[] {
   switch (profile) {
     case 'addresses':
+    case 'clock-steps':
     case 'regions':
     case 'mixed':
     case 'updates':

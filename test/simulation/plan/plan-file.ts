@@ -52,6 +52,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('loss', { node: name }),
   kind('restore', { node: name, ageMs: count, downMs: count, belowFileSystem: z.boolean().optional() }),
   kind('clock-jump', { node: name, byMs: signed }),
+  kind('clock-step', { nodes: group, byMs: signed, forMs: count }),
   kind('clock-stop', lasting),
 ]);
 
@@ -101,6 +102,7 @@ const planProfile = z.enum([
   'churn',
   'copies',
   'addresses',
+  'clock-steps',
   'regions',
 ]);
 

@@ -28,6 +28,7 @@ type Drawn = Exclude<
   | 'everything'
   | ReconfigurationProfile
   | 'addresses'
+  | 'clock-steps'
   | 'regions'
 >;
 

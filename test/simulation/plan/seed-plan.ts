@@ -145,6 +145,7 @@ export type PlanProfile =
   | 'churn'
   | 'copies'
   | 'addresses'
+  | 'clock-steps'
   | 'regions';
 
 export interface RepairPlan {
@@ -349,4 +350,11 @@ export type FaultKind =
       readonly belowFileSystem?: boolean | undefined;
     }
   | { readonly kind: 'clock-jump'; readonly node: string; readonly byMs: number }
+  /** The wall clocks of all `nodes` jump by `byMs`, and jump back after `forMs`. */
+  | {
+      readonly kind: 'clock-step';
+      readonly nodes: readonly string[];
+      readonly byMs: number;
+      readonly forMs: number;
+    }
   | { readonly kind: 'clock-stop'; readonly node: string; readonly forMs: number };

@@ -221,6 +221,7 @@ export class Cluster {
         replicasOf: (bucket, key) => this.#placeOf(bucket, key).homes,
         ...known,
         clockErrorMsMax: () => this.#fastestClockErrorMs,
+        wallMicrosMax: (sinceMs) => this.#wallMicrosMax(sinceMs),
       },
       {
         graceMs: this.#graceMs ?? dayMs,
@@ -456,12 +457,17 @@ export class Cluster {
     if (this.#graceMs === undefined) return undefined;
     return this.observer
       .mortal(bucket, key)
+      .filter(({ expiresAtMicros, firstStoredMs }) => expiresAtMicros <= this.#wallMicrosMax(firstStoredMs))
       .map(({ dots, clock, deadSinceMicros: since, firstStoredMs }) => ({
         dots,
         clock,
         // Whatever the wall clocks say, a replica must first hold the record for the grace period.
         mayGoMs: Math.max(this.#mayGoMs(since), heldLongEnoughMs(firstStoredMs, this.#graceMs ?? dayMs)),
       }));
+  }
+
+  #wallMicrosMax(sinceMs: number): number {
+    return Math.max(...[...this.#processes.values()].map(({ clock }) => clock.wallMicrosMax(sinceMs)));
   }
 
   /** Returns when the fastest clock considers a record that died at `sinceMicros` old enough to collect. */

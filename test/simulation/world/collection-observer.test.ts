@@ -45,13 +45,17 @@ class Replicas {
         memoryLosses: this.losses,
         nowMs: () => this.#nowMs,
         clockErrorMsMax: () => clockErrorMs,
+        wallMicrosMax: () => this.#nowMs * 1_000,
       },
       { graceMs, microsAtZero: 0 },
     );
   }
 
-  value(node: string, atMs: number): this {
-    const version = versionOf(1, { value: Value.encode(Value.create({ data: Buffer.from('v1') })).finish() });
+  value(node: string, atMs: number, expiresAt?: number): this {
+    const version = versionOf(1, {
+      expiresAt,
+      value: Value.encode(Value.create({ data: Buffer.from('v1') })).finish(),
+    });
     return this.#store(node, atMs, [version], 1);
   }
 
@@ -162,4 +166,10 @@ test('reports the removal of a live value', () => {
   expect(new Replicas().value('n1', 500).removedAt('n1', 60_000)).toEqual([
     'n1 removed b/k from its disk: it holds live values: 1/1/1 ("v1")',
   ]);
+});
+
+test('an earlier clock error does not excuse the removal of a value before it expires', () => {
+  const holding = (): Replicas => new Replicas(86_400_000).value('n1', 0, 60_000_000);
+  expect(holding().removedAt('n1', 59_000)).toEqual([expect.stringContaining('at least 1000 ms left')]);
+  expect(holding().removedAt('n1', 60_000)).toEqual([]);
 });

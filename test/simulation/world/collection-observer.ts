@@ -5,6 +5,9 @@
  * the fastest clock, and the replica has held it unchanged for the grace period in real time. No other replica may still hold a
  * version that the record superseded, because that version would be resurrected.
  *
+ * `no-early-expiry`: a replica may collect a value with a TTL only if a wall clock has reached the expiration time while the replica
+ * held the value. What the clocks showed before the value arrived is no excuse.
+ *
  * `handed-over-before-dropped`: a former replica drops a record only after a current replica has its contents.
  *
  * Replicas whose disks were wiped or rolled back after the record arrived are ignored. Store fencing handles them, and
@@ -19,7 +22,7 @@ import { coversParts, partsOf } from '../../checkers/clock-floor.ts';
 import type { ClockEntries, MemoryLoss, ReplicaState, Violation } from '../../checkers/history.ts';
 import { textOfKey } from '../../workload/key-text.ts';
 import { linearizableBucket, restoredBucket } from '../../workload/workload-buckets.ts';
-import { allOf, deadSinceMicros, openedRecord, replicaState } from './disk-observer.ts';
+import { allOf, deadSinceMicros, lastExpiryMicros, openedRecord, replicaState } from './disk-observer.ts';
 import { type DiskCopy, keyPrefix, type SimulatedDisk } from './simulated-disk.ts';
 
 export type WatchedDisk = Pick<
@@ -35,6 +38,8 @@ export interface CollectionObserverDependencies {
   readonly nowMs: () => number;
   /** Returns the largest wall clock error so far. */
   readonly clockErrorMsMax: () => number;
+  /** Returns the latest time that any wall clock has shown since `sinceMs`. */
+  readonly wallMicrosMax: (sinceMs: number) => number;
 }
 
 export interface CollectionObserverOptions {
@@ -150,9 +155,9 @@ export class CollectionObserver {
       this.#gone.set(`${node} ${latin1(engineKey)}`, { clock: removed.clock, atMs: this.#deps.nowMs() });
     const bytes = openValue(crc32, engineKey, sealed);
     const record = bytes === undefined ? undefined : openedRecord(bytes);
-    const violate = (problem: string): void => {
+    const violate = (problem: string, checker = 'collection-is-safe'): void => {
       this.violations.push({
-        checker: 'collection-is-safe',
+        checker,
         message: `${node} removed ${path.bucket}/${path.key} from its disk: ${problem}`,
         ...path,
         attempts: [],
@@ -179,6 +184,9 @@ export class CollectionObserver {
       violate(`it had been dead for at most ${Math.round(deadMs)} ms, but the grace period is ${graceMs} ms`);
     const storedAtMs = this.#heldBy(node).get(latin1(engineKey))?.sinceMs;
     this.#heldBy(node).delete(latin1(engineKey));
+    const leftMs = (lastExpiryMicros(allOf(removed)) - this.#deps.wallMicrosMax(storedAtMs ?? 0)) / 1_000;
+    if (leftMs > 0)
+      violate(`its TTL had at least ${Math.floor(leftMs)} ms left on every clock`, 'no-early-expiry');
     const heldMs = storedAtMs === undefined ? graceMs : nowMs - storedAtMs;
     // The grace period starts when the deletion arrives. With other replicas, anti-entropy takes longer than the disk write.
     const isAlone = this.#deps.replicasOf(path.bucket, path.key).length === 1;

@@ -48,11 +48,19 @@ export function deadSinceMicros(versions: readonly SeenVersion[]): number | unde
   return since;
 }
 
+/** Returns when the last value with a TTL expires, or 0 if there is none. */
+export function lastExpiryMicros(versions: readonly SeenVersion[]): number {
+  const values = versions.filter(({ value }) => value !== undefined);
+  return Math.max(0, ...values.map(({ expiresAtMicros = 0 }) => expiresAtMicros));
+}
+
 /** A record that is dead or will expire. */
 export interface DeadRecord {
   readonly dots: readonly string[];
   readonly clock: ClockEntries;
   readonly deadSinceMicros: number;
+  /** See `lastExpiryMicros`. */
+  readonly expiresAtMicros: number;
   /** When it first reached a disk, in virtual time. */
   readonly firstStoredMs: number;
 }
@@ -105,7 +113,13 @@ export class DiskObserver {
     const identity = `${dots.join()} ${clock.join()} ${since}`;
     if (records.has(identity)) return;
     const firstStoredMs = this.#scheduler.nowMicros / 1_000;
-    records.set(identity, { dots, clock, deadSinceMicros: since, firstStoredMs });
+    records.set(identity, {
+      dots,
+      clock,
+      deadSinceMicros: since,
+      expiresAtMicros: lastExpiryMicros(versions),
+      firstStoredMs,
+    });
   }
 
   /** Learns a node's replica ID from its identity entries. */

@@ -17,7 +17,11 @@ function injectorFor(world: TestWorld): { readonly injector: FaultInjector; read
     slow: (factor: number) => note(`slow ${factor}`),
     failReads: (percent: number) => note(`fail ${percent}`),
   };
-  const clock = { stall: () => note('still'), goOn: () => note('goes on') };
+  const clock = {
+    jump: (micros: number) => note(`jump ${micros}`),
+    stall: () => note('still'),
+    goOn: () => note('goes on'),
+  };
   const network = { slow: (from: string, to: string, micros: number) => note(`${from} ${to} ${micros}`) };
   const process = { disk, clock } as unknown as SimulatedProcess;
   const injector = new FaultInjector(
@@ -40,6 +44,14 @@ test.each<[kind: string, fields: Twice, reported: readonly string[]]>([
     'read-error',
     [{ percent: 5 }, { percent: 90 }],
     ['10: fail 5', '20: fail 90', '40: fail 90', '60: fail 0'],
+  ],
+  [
+    'clock-step',
+    [
+      { nodes: ['n1'], byMs: 5 },
+      { nodes: ['n1'], byMs: -2 },
+    ],
+    ['10: jump 5000', '20: jump -2000', '40: jump -5000', '60: jump 2000'],
   ],
   ['clock-stop', [{}, {}], ['10: still', '20: still', '40: still', '60: goes on']],
   [

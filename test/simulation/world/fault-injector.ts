@@ -215,6 +215,14 @@ export class FaultInjector {
       case 'clock-jump':
         this.#process(fault.node).clock.jump(fault.byMs * 1000);
         break;
+      case 'clock-step': {
+        const jump = (byMs: number): void => {
+          for (const node of fault.nodes) this.#process(node).clock.jump(byMs * 1000);
+        };
+        jump(fault.byMs);
+        this.#lasts(fault.id, fault.forMs, () => jump(-fault.byMs));
+        break;
+      }
       case 'clock-stop': {
         const { clock } = this.#process(fault.node);
         this.#strongest(fault, fault.node, { value: 1, none: 0 }, (still) =>
