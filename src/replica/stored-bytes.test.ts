@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
-import { type PartitionId, partitionId } from '../core/identity.ts';
+import { encodeRecord } from '../core/causality/record-codec.ts';
+import { type PartitionId, partitionId, replicaId } from '../core/identity.ts';
 import { bucketNameOf, recordKeyOf } from '../core/layout/record-key.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
@@ -145,3 +146,28 @@ test('a record counts until it expires, and removing it later changes nothing', 
   expect(world.bytes).toBe(0);
   await world.counted.stop();
 });
+
+test.each([1, 1e12])(
+  'counts a value with timestamp %i whenever the wall clock shows it as live',
+  async (writtenAt) => {
+    const world = new World();
+    const { recordKey, partition } = place('carts', 'a', 0);
+    const dot = { replica: replicaId(1), epoch: 1, counter: 1 };
+    const version = {
+      dot,
+      clock: [],
+      value: new Uint8Array(500),
+      writtenAt,
+      expiresAt: 3_600e6,
+      requestId: undefined,
+    };
+    world.records.set(partition, [[recordKey, encodeRecord({ clock: [dot], versions: [version] }, crc32)]]);
+    world.counted.start();
+    await expect.poll(() => world.counted.isFull('carts')).toBe(true);
+    world.nowMicros = 3_700e6;
+    expect(world.bytes).toBe(0);
+    world.nowMicros = 10e6;
+    await expect.poll(() => world.counted.isFull('carts')).toBe(true);
+    await world.counted.stop();
+  },
+);

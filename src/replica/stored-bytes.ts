@@ -42,6 +42,12 @@ const keysPerSlice = 256;
 const microsPerSecond = 1_000_000;
 /** To limit memory use, expiry times are grouped into slots. Each slot is about TTL / `slotsPerTtl` long, with a minimum of 1 s. */
 const slotsPerTtl = 1_024;
+/** The slot length for a value whose TTL is unknown (see `Death.ttlMicros`). */
+const slotMicrosDefault = 16 * microsPerSecond;
+/** A bucket is recounted after a larger backward step of the wall clock, because expired values may be live again. */
+const stepBackMicrosMax = 10 * microsPerSecond;
+
+type Expiry = Pick<Death, 'expiresAtMicros' | 'ttlMicros'>;
 
 export class StoredBytes implements BackgroundService {
   readonly #deps: StoredBytesDependencies;
@@ -79,7 +85,7 @@ export class StoredBytes implements BackgroundService {
       const held = ownerClass === undefined ? [] : layout.heldPartitions(ownerClass, layout.self.id);
       const known = this.#buckets.get(name);
       // The total isn't tracked per partition, so the bucket must be recounted when a partition moves off this node.
-      const bucket = known?.isWithin(held) ? known : new CountedBucket(env.clock);
+      const bucket = known?.isWithin(held) && !known.isStale ? known : new CountedBucket(env.clock);
       this.#buckets.set(name, bucket);
       bucket.bytesMax = bytesMax;
       bucket.hold(held);
@@ -102,12 +108,14 @@ export class StoredBytes implements BackgroundService {
 
   /** Returns true if the bucket has reached its storage quota. */
   isFull(name: string): boolean {
+    if (this.#buckets.get(name)?.isStale) this.layoutChanged();
     const bucket = this.#buckets.get(name);
     return bucket !== undefined && bucket.bytesOf(this.#deps.layout.partitions) >= bucket.bytesMax;
   }
 
   /** Returns the usage of every bucket that has a storage quota. */
   view(): readonly BucketFill[] {
+    if ([...this.#buckets.values()].some(({ isStale }) => isStale)) this.layoutChanged();
     return [...this.#buckets].map(([name, bucket]) => {
       const bytes = Math.round(bucket.bytesOf(this.#deps.layout.partitions));
       return { bucket: name, bytes, bytesMax: bucket.bytesMax };
@@ -167,6 +175,11 @@ class CountedBucket {
     this.#clock = clock;
   }
 
+  /** Whether the count omits values that only seemed expired because the wall clock was ahead. */
+  get isStale(): boolean {
+    return this.#bytes.expiredUntilMicros - this.#clock.wallMicros() > stepBackMicrosMax;
+  }
+
   /** Returns true if all counted partitions are in `partitions`. */
   isWithin(partitions: readonly PartitionId[]): boolean {
     const held = new Set(partitions);
@@ -199,6 +212,8 @@ function sizeOf(recordKey: Uint8Array, record: Uint8Array): number {
 
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
 class ExpiringBytes {
+  /** The end of the latest slot that was left out as expired. */
+  expiredUntilMicros = 0;
   #total = 0;
   /** The number of bytes that expire in each slot, keyed by the slot's end time in microseconds since 1970. */
   readonly #slots = new Map<number, number>();
@@ -208,9 +223,12 @@ class ExpiringBytes {
   add(record: Uint8Array, bytes: number, nowMicros: number): void {
     const death = expiryOf(record);
     if (death !== undefined) {
-      if (death.ttlMicros <= 0) return;
+      if (death.expiresAtMicros === 0) return;
       const endMicros = slotEndOf(death);
-      if (endMicros <= nowMicros) return;
+      if (endMicros <= nowMicros) {
+        this.expiredUntilMicros = Math.max(this.expiredUntilMicros, endMicros);
+        return;
+      }
       const inSlot = (this.#slots.get(endMicros) ?? 0) + bytes;
       if (inSlot === 0) this.#slots.delete(endMicros);
       else this.#slots.set(endMicros, inSlot);
@@ -227,22 +245,25 @@ class ExpiringBytes {
       else {
         this.#slots.delete(endMicros);
         this.#total -= bytes;
+        this.expiredUntilMicros = Math.max(this.expiredUntilMicros, endMicros);
       }
     }
     return this.#total;
   }
 }
 
-/** Returns the record's expiry, or `undefined` if it never expires. A deleted record has a TTL of 0. */
-function expiryOf(record: Uint8Array): Death | undefined {
+/** Returns the record's expiry, or `undefined` if it never expires. A deleted record has an expiration time of 0. */
+function expiryOf(record: Uint8Array): Expiry | undefined {
   if (!isLinearizableRecord(record)) return deathOfEncoded(record);
   if (!mayGo(record)) return undefined;
   const { value, writtenAt, expiresAt = writtenAt } = decodeLinearizableRecord(record);
-  return { deadSinceMicros: expiresAt, ttlMicros: value === undefined ? 0 : expiresAt - writtenAt };
+  return { expiresAtMicros: value === undefined ? 0 : expiresAt, ttlMicros: expiresAt - writtenAt };
 }
 
-function slotEndOf({ deadSinceMicros, ttlMicros }: Death): number {
+function slotEndOf({ expiresAtMicros, ttlMicros }: Expiry): number {
+  // Round down if the TTL is unknown, so that short-lived values can't keep a bucket full long after they expire.
+  if (ttlMicros <= 0) return expiresAtMicros - (expiresAtMicros % slotMicrosDefault);
   const seconds = Math.max(1, ttlMicros / microsPerSecond / slotsPerTtl);
   const slotMicros = 2 ** Math.floor(Math.log2(seconds)) * microsPerSecond;
-  return Math.ceil(deadSinceMicros / slotMicros) * slotMicros;
+  return Math.ceil(expiresAtMicros / slotMicros) * slotMicros;
 }
