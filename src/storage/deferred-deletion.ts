@@ -9,6 +9,8 @@
 
 import { type FileHandle, open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { planStorageDescriptors } from '../config/descriptor-budget.ts';
+import { descriptorLimit } from '../env/descriptor-limit.ts';
 import type { Timer, Timers } from '../env/env.ts';
 
 /**
@@ -18,10 +20,6 @@ import type { Timer, Timers } from '../env/env.ts';
 const pollIntervalMs = 250;
 /** Directories with more files than this are polled less often, because listing them blocks the main thread. */
 const filesPerPoll = 1_000;
-/** The share of the open file limit that this class may use. The rest is for connections and LevelDB itself. */
-const openShareMax = 1 / 4;
-/** The maximum number of tables to keep open if the process's open file limit is unknown or unlimited. */
-const openMaxUnknown = 10_000;
 
 export class DeferredDeletion {
   readonly #folder: string;
@@ -36,7 +34,11 @@ export class DeferredDeletion {
    * Polls a LevelDB directory until `stop` is called. Keeps at most `openMax` table files open. Tables beyond that limit are still
    * slow to delete.
    */
-  constructor(folder: string, timers: Pick<Timers, 'every'>, openMax: number = openMaxOfProcess()) {
+  constructor(
+    folder: string,
+    timers: Pick<Timers, 'every'>,
+    openMax: number = planStorageDescriptors(descriptorLimit()).tables,
+  ) {
     this.#folder = folder;
     this.#openMax = openMax;
     this.#timer = timers.every(pollIntervalMs, () => {
@@ -83,19 +85,6 @@ export class DeferredDeletion {
     await Promise.all([...this.#open.values()].map(closed));
     this.#open.clear();
   }
-}
-
-function openMaxOfProcess(): number {
-  // Without `excludeNetwork`, the report blocks on a reverse DNS lookup for every open socket (nodejs/node#46060).
-  const report = process.report as typeof process.report & { excludeNetwork: boolean };
-  const { excludeNetwork } = report;
-  report.excludeNetwork = true;
-  const { userLimits } = report.getReport() as unknown as {
-    readonly userLimits?: { readonly open_files?: { readonly soft: number | 'unlimited' } };
-  };
-  report.excludeNetwork = excludeNetwork;
-  const limit = Number(userLimits?.open_files?.soft);
-  return Number.isNaN(limit) ? openMaxUnknown : Math.floor(limit * openShareMax);
 }
 
 /** Closes a file and ignores errors, which can't affect the data because the handle is read-only. */

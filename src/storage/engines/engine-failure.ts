@@ -3,6 +3,7 @@
  * kernel may drop the dirty pages and report success for the next fsync (fsyncgate, Rebello et al., USENIX ATC 2020).
  */
 
+import { raiseDescriptorLimit } from '../../config/descriptor-budget.ts';
 import { EngineError, type EngineErrorCode } from '../engine.ts';
 
 /** Wraps a library error in an EngineError that includes the operation, the path and advice for the operator. */
@@ -14,7 +15,8 @@ export function engineError(
 ): EngineError {
   if (cause instanceof EngineError) return cause;
   const text = describe(cause);
-  const code = knownCode ?? codeOf(text);
+  // A file that couldn't be opened is not corrupt, and the advice for corruption would make the operator discard a healthy store.
+  const code = outOfDescriptors.test(text) ? 'io-error' : (knownCode ?? codeOf(text));
   const known =
     code === 'io-error' ? causesOutsideTheDisk.find(({ pattern }) => pattern.test(text)) : undefined;
   return new EngineError(code, `${doing} ${path} failed: ${text}. ${known?.advice ?? adviceFor(code)}`, {
@@ -28,7 +30,7 @@ export function corruptError(path: string, detail: string): EngineError {
 }
 
 /** Returns a short reason why the store stopped, for use as a prefix to the error's message. */
-export function stoppedBecause({ code }: EngineError): string {
+export function stoppedBecause({ code, message }: EngineError): string {
   switch (code) {
     case 'set-back':
     case 'outdated':
@@ -38,7 +40,7 @@ export function stoppedBecause({ code }: EngineError): string {
     case 'closed':
       return 'the store is closed';
     default:
-      return 'the disk failed';
+      return outOfDescriptors.test(message) ? 'the node ran out of file descriptors' : 'the disk failed';
   }
 }
 
@@ -79,8 +81,19 @@ export class FailStop {
   }
 }
 
+const outOfDescriptors = /\bE[MN]FILE\b|too many open files|no file descriptors available/i;
+
 /** I/O errors that don't indicate a failing disk. */
 const causesOutsideTheDisk: readonly { readonly pattern: RegExp; readonly advice: string }[] = [
+  {
+    pattern: /\bENFILE\b|too many open files in system/i,
+    advice:
+      'The system has run out of file descriptors (ENFILE). Raise its limit (sysctl fs.file-max), then restart the node',
+  },
+  {
+    pattern: outOfDescriptors,
+    advice: `The process has run out of file descriptors (EMFILE). ${raiseDescriptorLimit}`,
+  },
   {
     pattern: /\((EROFS|EACCES|EPERM)\)|read-only file system|permission denied/i,
     advice:

@@ -1,0 +1,59 @@
+/**
+ * Divides a node's file descriptors among its parts. Storage and peers get theirs first, because a store that can't open a file
+ * stops the node. The client port and the HTTP API share the rest.
+ */
+
+export interface StorageDescriptors {
+  /** The value files that stay open for reading. */
+  readonly valueFiles: number;
+  /** The tables that `DeferredDeletion` keeps open. LevelDB needs none for its tables, because it maps them into memory. */
+  readonly tables: number;
+}
+
+export interface DescriptorDemand {
+  readonly members: number;
+  /** The configured limit of the client port. */
+  readonly clients: number;
+  /** The configured limit of the HTTP API, or 0 if the API is off. */
+  readonly api: number;
+}
+
+/** The maximum number of incoming connections of each kind. */
+export interface ConnectionPlan {
+  readonly clients: number;
+  readonly api: number;
+  /** The HTTP port's additional connections, for health probes and scrapers. */
+  readonly monitoring: number;
+  readonly peers: number;
+}
+
+export const raiseDescriptorLimit =
+  'Raise the file descriptor limit (ulimit -n, or LimitNOFILE with systemd), then restart the node';
+
+/** The descriptors for Node.js, listeners, logs, the engine's own files, and files that are open only briefly. */
+const fixedDescriptors = 96;
+/** Each peer uses this many connections in each direction: one for each of its four channels, and one for reconnecting. */
+const connectionsPerPeer = 5;
+/** However low the limit is, an operator must be able to connect. */
+const connectionsMin = 8;
+
+export function planStorageDescriptors(limit: number): StorageDescriptors {
+  return {
+    valueFiles: Math.min(256, Math.ceil(limit / 16)),
+    // Open tables only make deletions faster, so under a low limit they leave more room for connections.
+    tables: Math.floor(limit / (limit < 4096 ? 16 : 4)),
+  };
+}
+
+export function planConnections(limit: number, { members, clients, api }: DescriptorDemand): ConnectionPlan {
+  const { valueFiles, tables } = planStorageDescriptors(limit);
+  const spare = Math.ceil(limit / 16);
+  const outgoing = members * connectionsPerPeer;
+  // The peer port's spare connections are for nodes that are waiting to join.
+  const peers = outgoing + Math.min(512, spare);
+  const monitoring = Math.min(64, spare);
+  const left = limit - fixedDescriptors - valueFiles - tables - outgoing - peers - monitoring;
+  const fitted = (wanted: number): number =>
+    Math.min(wanted, Math.max(connectionsMin, Math.floor((left * wanted) / (clients + api))));
+  return { clients: fitted(clients), api: fitted(api), monitoring, peers };
+}
