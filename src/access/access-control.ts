@@ -95,6 +95,11 @@ class PresentedCaller implements CallerRights {
     this.#isTrusted = control.options.trustLoopback && isLoopbackAddress(shown.address);
   }
 
+  get isAuthenticated(): boolean {
+    const table = this.#enforcedTable();
+    return table?.mode !== 'enforce' || this.#identify(table).kind === 'known';
+  }
+
   objection(): Failure | undefined {
     const table = this.#enforcedTable();
     if (table?.mode !== 'enforce') return undefined;

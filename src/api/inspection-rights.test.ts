@@ -16,6 +16,7 @@ let clients: Clients;
 let mayRead = false;
 const asked: unknown[] = [];
 const rights: CallerRights = {
+  isAuthenticated: true,
   objection: () => undefined,
   grants: () => [],
   refusal(verb, target) {

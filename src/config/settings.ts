@@ -252,7 +252,10 @@ export const settings = z.strictObject({
      * entry.
      */
     allowed_origins: z.array(origin()).max(100).default([]),
-    /** The maximum number of connections that use the API or the console. Metrics and health checks don't count toward it. */
+    /**
+     * The maximum number of connections that use the API. Metrics, health checks and unauthenticated callers don't count toward it. The
+     * node lowers this limit if it has too few [file descriptors](docs/operating/running.md#file-descriptors).
+     */
     connections_max: integer(1, 100_000).default(1024),
     /** How long a client may take to send the body of a request. */
     body_ms_max: integer(100, hourMs).default(10_000),
@@ -467,7 +470,10 @@ export const settings = z.strictObject({
     handshake_ms_max: integer(100, 60_000).default(5000),
     /** The maximum number of concurrent calls on one client connection. */
     streams_per_connection_max: integer(1, 100_000).default(100),
-    /** The maximum number of client connections. The node closes any additional connections immediately. */
+    /**
+     * The maximum number of client connections. At the limit, a new connection replaces an unauthenticated one, or is closed if there is
+     * none. The node lowers this limit if it has too few [file descriptors](docs/operating/running.md#file-descriptors).
+     */
     connections_max: integer(1, 100_000).default(1000),
     /** How long a connection can be idle before the node closes it gracefully. */
     connection_idle_ms: integer(1000, dayMs).default(300_000),
@@ -516,7 +522,8 @@ export const settings = z.strictObject({
     /**
      * The maximum size of a frame sent between nodes. It must be at least (N + 1) × `limits.record_bytes_max` + 64 KiB, because
      * merging concurrent writes can push a record past its size limit. In a cluster with regions, the node automatically raises this
-     * limit and `peers.queue_bytes_max` to fit the largest N.
+     * limit and `peers.queue_bytes_max` to fit the largest N. In any cluster, the node also raises this limit to fit one record from
+     * each member, up to 256 MiB.
      */
     frame_bytes_max: integer(mib, 256 * mib).default(40 * mib),
     /** The initial delay before the node reconnects to a peer. The delay doubles after each attempt, with jitter. */

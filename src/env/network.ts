@@ -42,6 +42,8 @@ export interface FrameStream {
   onClose(listener: (error: NetworkError | undefined) => void): void;
   /** Returns why the peer's certificate doesn't match node `id`, or `undefined` if it does. Absent on unauthenticated streams. */
   impostor?(id: string): string | undefined;
+  /** Lifts the limits on unknown callers, once the caller's handshake has been accepted. Absent on networks without such limits. */
+  trust?(): void;
   /** Enlarges the receive window to `bytes`, for a peer with a long round trip. Absent on streams without flow control. */
   widen?(bytes: number): void;
   /** Stops receiving, sends the queued frames and closes the stream. `onClose` then fires on both sides. */

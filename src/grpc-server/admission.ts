@@ -15,6 +15,9 @@ export interface AdmissionOptions {
 
 /** The size of the upload budget, as a fraction of `bytesInFlightMax`. Uploads don't count toward `bytesInFlightMax`. */
 const uploadShare = 1 / 4;
+/** The memory for unauthenticated calls, as a fraction of `bytesInFlightMax`. The minimum fits a few reflection streams. */
+const unauthenticatedShare = 1 / 16;
+const unauthenticatedBytesMin = 4 * 1024 * 1024;
 /** The number of responses in the moving average of the response size. */
 const responsesRemembered = 16;
 
@@ -36,6 +39,10 @@ export class Admission {
     this.#env = dependencies.env;
     this.#options = options;
     this.uploads = new UploadBudget(options.bytesInFlightMax * uploadShare);
+  }
+
+  get unauthenticatedBytesMax(): number {
+    return Math.max(unauthenticatedBytesMin, this.#options.bytesInFlightMax * unauthenticatedShare);
   }
 
   get requests(): number {

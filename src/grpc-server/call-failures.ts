@@ -75,10 +75,10 @@ export class CallFailures {
     return grpcStatusOf(item);
   }
 
-  /** Returns the status of a call on an unauthenticated connection. `method` is undefined for an unknown path. */
-  rejectCaller(method: Method | undefined, problem: string, isRetry: boolean): StatusObject {
+  /** Returns the status of a call whose caller could not be authenticated. `method` is undefined for an unknown path. */
+  rejectCaller(method: Method | undefined, failure: Failure, isRetry: boolean): StatusObject {
     const attempt = method?.writes === false ? readAttempt : writeAttempt;
-    const item = itemStatusOf({ kind: 'unauthenticated', problem }, { ...attempt, isRetry });
+    const item = itemStatusOf(failure, { ...attempt, isRetry });
     if (method !== undefined) this.#count(method, item);
     return grpcStatusOf(item);
   }

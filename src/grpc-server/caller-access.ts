@@ -12,6 +12,20 @@ export interface CallerAccess {
   rightsOf(shown: PresentedCredentials): CallerRights;
 }
 
+/** The parts of a call that identify its caller. */
+export type CallCredentials = Pick<IncomingCall, 'shown' | 'connection'>;
+
+const lastCredentials = new WeakMap<object, IncomingCall['shown']>();
+
+/** Reuses a connection's credentials, so that a header that differs on every call doesn't cause the token to be checked again. */
+export function credentialsOf(connection: object, authorization: string | undefined): IncomingCall['shown'] {
+  const last = lastCredentials.get(connection);
+  if (last !== undefined && last.authorization === authorization) return last;
+  const shown = { authorization };
+  lastCredentials.set(connection, shown);
+  return shown;
+}
+
 /** Calls `goOn` once the caller is identified. This happens synchronously unless a new external token must be verified. */
 export function whenVerified(
   access: CallerAccess | undefined,
@@ -26,7 +40,7 @@ export function whenVerified(
 /** Returns the caller's rights. Calls with the same headers on one connection share the result. */
 export function rightsOf(
   access: CallerAccess | undefined,
-  { shown, connection }: IncomingCall,
+  { shown, connection }: CallCredentials,
 ): CallerRights | undefined {
   if (access === undefined) return undefined;
   shown.rights ??= access.rightsOf({

@@ -1,5 +1,6 @@
-/** Encodes failures as trailers-only responses for the built-in HTTP/2 server, in the same form as grpc-js. */
+/** Encodes failures as trailers-only responses, in the same form as grpc-js. */
 
+import type { OutgoingHttpHeaders } from 'node:http2';
 import type { StatusObject } from '@grpc/grpc-js';
 import { encodeFields, type Field } from '../http2/hpack-encoder.ts';
 
@@ -9,6 +10,7 @@ export const responseFields: readonly Field[] = [
   ['grpc-accept-encoding', 'identity,deflate,gzip'],
   ['grpc-encoding', 'identity'],
 ];
+export const responseHeaders: OutgoingHttpHeaders = { ...Object.fromEntries(responseFields), ':status': 200 };
 
 /** Caches encoded failures, because an overloaded node rejects thousands of calls with the same status. */
 const blocks = new WeakMap<StatusObject, Buffer>();
@@ -25,6 +27,16 @@ export function failureBlock(status: StatusObject): Buffer {
     blocks.set(status, block);
   }
   return block;
+}
+
+/** Like `failureBlock`, but for node:http2. */
+export function failureHeaders({ code, details, metadata }: StatusObject): OutgoingHttpHeaders {
+  return {
+    ...responseHeaders,
+    'grpc-status': code,
+    'grpc-message': encodeURI(details),
+    ...metadata.toHttp2Headers(),
+  };
 }
 
 function fieldsOf({ metadata }: StatusObject): Field[] {

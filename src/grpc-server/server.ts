@@ -7,16 +7,19 @@
 import { createServer, type Server as NetServer, type Socket } from 'node:net';
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import type { LimitConfig, ListenConfig, TimeoutConfig } from '../config/config.ts';
+import { ConnectionSlots } from '../env/connection-slots.ts';
 import type { ServeStream } from '../http2/server-connection.ts';
 import type { Gate } from '../tls/gate.ts';
+import { CallAuthenticator } from './call-authenticator.ts';
 import { failureBlock } from './failure-block.ts';
-import { type HandlerDependencies, handlerParts } from './handlers/handler-parts.ts';
+import { type HandlerDependencies, type HandlerParts, handlerParts } from './handlers/handler-parts.ts';
 import { unaryCalls } from './handlers/unary-call.ts';
 import { Health } from './health.ts';
 import { type CallRoutes, previousAttemptsHeader, type TakeUnaryCall } from './incoming-call.ts';
 import { reflectionServices } from './reflection.ts';
 import { type Route, routesOf } from './routes.ts';
 import type { Service } from './service.ts';
+import { authenticatedStreams } from './transports/authenticated-streams.ts';
 import { grpcJsStreams } from './transports/grpc-js-stream.ts';
 import { InProcessTransport } from './transports/in-process.ts';
 import { type NodeHttp2Dependencies, serveNodeHttp2 } from './transports/node-http2.ts';
@@ -47,6 +50,8 @@ export interface ServerDependencies extends HandlerDependencies {
   readonly descriptors: Uint8Array;
   /** Authenticates new connections. If unset, the port accepts plaintext from any client. */
   readonly gate?: Pick<Gate, 'admit'> | undefined;
+  /** Limits the connections. By default, the limit is `connectionsMax`. */
+  readonly slots?: ConnectionSlots;
 }
 
 export interface ClientServer {
@@ -111,25 +116,24 @@ export async function startServer(
   };
   const endStreamsOf = (connection: object): void => parts.rules.endStreamsOf(connection);
   const own = new OwnConnections({ env, uploads: admission.uploads, endStreamsOf }, options);
+  const authenticator = new CallAuthenticator(parts, byPath);
   const carrier =
     options.http2 === 'own'
-      ? ownCarrier(dependencies, grpc, own, routes, options)
-      : nodeCarrier(dependencies, grpc, { routes, endStreamsOf }, options);
-  /** Fails every call on a rejected connection with the reason for the rejection. */
-  const reject = (socket: Socket, problem: string): void => {
-    const calls: ServeStream = (stream, { path, fields }) => {
-      const isRetry = fields.some(({ name, value }) => name === previousAttemptsHeader && Number(value) > 0);
-      stream.respond(
-        failureBlock(parts.failures.rejectCaller(byPath.get(path)?.method, problem, isRetry)),
-        true,
-      );
-    };
-    own.accept(socket, calls, rejectedAgeMs);
+      ? ownCarrier(dependencies, grpc, own, { routes, authenticator }, options)
+      : nodeCarrier(dependencies, grpc, { routes, authenticator, endStreamsOf }, options);
+  const accept = (socket: Socket): void => {
+    // A connection needs no token if permissions aren't enforced, or if its certificate identifies the caller.
+    authenticator.authenticate({ connection: { socket }, shown: { authorization: undefined } });
+    carrier.accept(socket);
   };
-  const { gate } = dependencies;
+  const {
+    gate,
+    slots = new ConnectionSlots({ timers: env.timers, connectionsMax: () => options.connectionsMax }),
+  } = dependencies;
 
   const sockets = new Set<Socket>();
   const listener = createServer({ noDelay: true }, (socket) => {
+    if (!slots.admit(socket)) return;
     sockets.add(socket);
     // The HTTP/2 layer has its own error listener, which cleans up.
     socket.on('error', () => socket.destroy());
@@ -140,22 +144,21 @@ export async function startServer(
       silence.cancel();
       sockets.delete(socket);
     });
-    if (gate === undefined) carrier.accept(socket);
+    if (gate === undefined) accept(socket);
     else {
       gate.admit(socket, (admitted, problem) => {
-        if (problem === undefined) carrier.accept(admitted);
-        else reject(admitted, problem);
+        if (problem === undefined) accept(admitted);
+        else own.accept(admitted, rejectedCalls(parts, byPath, problem), rejectedAgeMs);
       });
     }
   });
-  listener.maxConnections = options.connectionsMax;
   await listen(listener, options);
   const address = listener.address();
   const port = typeof address === 'object' && address !== null ? address.port : options.port;
 
   return {
     port,
-    inProcess: new InProcessTransport({ ...dependencies, parts }, byPath, options),
+    inProcess: new InProcessTransport({ ...dependencies, parts, authenticator }, byPath, options),
     get requestsInFlight() {
       return admission.requests;
     },
@@ -199,6 +202,23 @@ export async function startServer(
   };
 }
 
+/** Fails every call on a rejected connection with the reason for the rejection. */
+function rejectedCalls(
+  { failures }: HandlerParts,
+  byPath: ReadonlyMap<string, Route>,
+  problem: string,
+): ServeStream {
+  return (stream, { path, fields }) => {
+    const isRetry = fields.some(({ name, value }) => name === previousAttemptsHeader && Number(value) > 0);
+    stream.respond(
+      failureBlock(
+        failures.rejectCaller(byPath.get(path)?.method, { kind: 'unauthenticated', problem }, isRetry),
+      ),
+      true,
+    );
+  };
+}
+
 /** The HTTP/2 implementation that serves a connection once it has been accepted. */
 interface Carrier {
   accept(socket: Socket): void;
@@ -210,18 +230,21 @@ function ownCarrier(
   { env }: ServerDependencies,
   grpc: Server,
   own: OwnConnections,
-  routes: CallRoutes,
+  { routes, authenticator }: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator'>,
   options: ServerOptions,
 ): Carrier {
   const others = grpcJsStreams(grpc, routes.rejectUnread);
-  const serve = unaryCalls({ clock: env.clock, routes, others }, options);
+  const serve = authenticatedStreams(
+    authenticator,
+    unaryCalls({ clock: env.clock, routes, others }, options),
+  );
   return { accept: (socket) => own.accept(socket, serve), shutdown: () => {} };
 }
 
 function nodeCarrier(
   { env, admission: { uploads } }: ServerDependencies,
   grpc: Server,
-  calls: Pick<NodeHttp2Dependencies, 'routes' | 'endStreamsOf'>,
+  calls: Pick<NodeHttp2Dependencies, 'routes' | 'authenticator' | 'endStreamsOf'>,
   options: ServerOptions,
 ): Carrier {
   const injector = grpc.createConnectionInjector(ServerCredentials.createInsecure());

@@ -34,5 +34,6 @@ test('calls that differ in their traceparent identify their caller once for each
     const metadata = Metadata({ authorization, traceparent: newParent().traceparent });
     await keyValue.get({ key: { key: Buffer.from('k') } }, { metadata });
   }
-  expect(identified).toEqual(['Bearer a', 'Bearer b']);
+  // The first entry is the check of the new connection.
+  expect(identified).toEqual([undefined, 'Bearer a', 'Bearer b']);
 });

@@ -36,6 +36,11 @@ export async function serveConnect(exchange: Exchange, messageBytesMax: number):
     sendProblem(response, new Rejection(request.method === 'POST' ? 415 : 405, problem));
     return;
   }
+  const rejection = context.transport.rejectionOf(path, exchange);
+  if (rejection !== undefined) {
+    endCall(response, protocol, rejection);
+    return;
+  }
   let method: DescMethod;
   let message: Buffer;
   try {

@@ -13,11 +13,11 @@ async function startServer() {
   const ended: Connection[] = [];
   const connections = new Connections(
     { env, endStreamsOf: (connection) => ended.push(connection) },
-    { connectionsMax: 2, ageMs, stalledMsMax: 600_000 },
+    { connectionsMax: () => 2, ageMs, stalledMsMax: 600_000 },
   );
   const responses = new Map<string | undefined, ServerResponse>();
   const server = createServer(({ socket, url }, response) => {
-    (connections.claim(socket) as Connection).requests++;
+    connections.of(socket).requests++;
     responses.set(url, response);
     response.write(Buffer.alloc(url === '/large' ? 64 * 1024 * 1024 : 1));
     socket.setTimeout(20);

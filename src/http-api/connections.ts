@@ -1,14 +1,14 @@
 /**
- * Limits the connections of the HTTP port while the API is enabled. A connection takes one of the API's slots with its first API
- * request. The port has room for more connections than that, so health checks and scrapes can always connect.
+ * Limits the connections of the HTTP port while the API is enabled. A connection takes one of the API's slots with its first
+ * authenticated request. The port has room for more connections than that, so health checks and scrapes can always connect.
  */
 
 import { type Server, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
+import { slotOf } from '../env/connection-slots.ts';
 import type { Env } from '../env/env.ts';
 import type { PresentedCredentials } from '../grpc-server/incoming-call.ts';
 import { ageGraceMs } from '../grpc-server/transports/own-connections.ts';
-import { httpConnectionsMax } from '../observe/http.ts';
 import { problemOf, Rejection } from './problem.ts';
 
 export interface Connection {
@@ -28,7 +28,7 @@ export interface ConnectionsDependencies {
 }
 
 export interface ConnectionsOptions {
-  readonly connectionsMax: number;
+  readonly connectionsMax: () => number;
   readonly ageMs: number;
   /** How long a response may wait for a client that reads nothing. */
   readonly stalledMsMax: number;
@@ -37,9 +37,9 @@ export interface ConnectionsOptions {
 export class Connections {
   readonly #dependencies: ConnectionsDependencies;
   readonly #options: ConnectionsOptions;
-  readonly #api = new Map<Socket, Connection>();
-  /** The connections without a slot, oldest first. */
-  readonly #others = new Set<Socket>();
+  readonly #known = new WeakMap<Socket, Connection>();
+  /** The connections that hold one of the API's slots. */
+  readonly #api = new Set<Connection>();
 
   constructor(dependencies: ConnectionsDependencies, options: ConnectionsOptions) {
     this.#dependencies = dependencies;
@@ -47,7 +47,6 @@ export class Connections {
   }
 
   attach(server: Server): void {
-    server.on('connection', (socket: Socket) => this.#add(socket));
     server.setTimeout(this.#options.stalledMsMax, (socket: Socket) => {
       // A stream that has nothing to send may stay silent indefinitely.
       if (socket.writableLength > 0 || !this.#isBusy(socket)) socket.destroy();
@@ -59,21 +58,27 @@ export class Connections {
     });
   }
 
-  /** Returns undefined if the connection has no slot and none is free. */
-  claim(socket: Socket): Connection | undefined {
-    let connection = this.#api.get(socket);
-    if (
-      connection === undefined &&
-      this.#api.size < this.#options.connectionsMax &&
-      this.#others.delete(socket)
-    ) {
+  of(socket: Socket): Connection {
+    let connection = this.#known.get(socket);
+    if (connection === undefined) {
       connection = { socket, shown: { authorization: undefined }, requests: 0, phase: 'fresh' };
-      this.#api.set(socket, connection);
+      this.#known.set(socket, connection);
       this.#limitAge(connection);
       // Without probes, a client that disappears during a silent stream would keep its slot.
       socket.setKeepAlive(true, this.#options.stalledMsMax);
     }
     return connection;
+  }
+
+  /** Gives an authenticated caller's connection one of the API's slots. Returns false if it has none and none is free. */
+  claim(connection: Connection): boolean {
+    if (this.#api.has(connection)) return true;
+    const { socket } = connection;
+    if (socket.destroyed || this.#api.size >= this.#options.connectionsMax()) return false;
+    this.#api.add(connection);
+    socket.once('close', () => this.#api.delete(connection));
+    slotOf(socket)?.authenticate();
+    return true;
   }
 
   /** Follows the same schedule as the client port. A client certificate is checked only once for each connection. */
@@ -96,23 +101,7 @@ export class Connections {
   }
 
   #isBusy(socket: Socket): boolean {
-    return (this.#api.get(socket)?.requests ?? 0) > 0;
-  }
-
-  #add(socket: Socket): void {
-    const [oldest] = this.#others;
-    if (
-      oldest !== undefined &&
-      this.#api.size + this.#others.size >= this.#options.connectionsMax + httpConnectionsMax
-    ) {
-      this.#others.delete(oldest);
-      oldest.destroy();
-    }
-    this.#others.add(socket);
-    socket.once('close', () => {
-      this.#others.delete(socket);
-      this.#api.delete(socket);
-    });
+    return (this.#known.get(socket)?.requests ?? 0) > 0;
   }
 }
 

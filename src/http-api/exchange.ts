@@ -2,6 +2,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Env } from '../env/env.ts';
+import { unauthenticatedRequestBytesMax } from '../grpc-server/call-authenticator.ts';
 import {
   type CallStream,
   type PresentedCredentials,
@@ -25,6 +26,7 @@ export class Exchange implements CallOrigin, CallStream {
   readonly context: ExchangeContext;
   /** The client's timeout, measured from the arrival of the request. Set it before making a call. */
   timeoutMs: number = Number.POSITIVE_INFINITY;
+  isAuthenticated = false;
   isOver = false;
   readonly #arrivedEpochMs: number;
   readonly #listeners: (() => void)[] = [];
@@ -96,7 +98,7 @@ export class Exchange implements CallOrigin, CallStream {
 
   /** Reads the whole body. Rejects with RpcError if it is too large, too slow or compressed, or if the node has no room for it. */
   body(bytesMax?: number): Promise<Buffer> {
-    return this.context.bodies.read(this, bytesMax);
+    return this.context.bodies.read(this, this.isAuthenticated ? bytesMax : unauthenticatedRequestBytesMax);
   }
 
   /** Writes part of a streamed response. Under backpressure, returns a promise that resolves when the next part may be written. */

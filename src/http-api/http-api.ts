@@ -5,10 +5,11 @@
 
 import type { IncomingMessage, Server, ServerOptions, ServerResponse } from 'node:http';
 import type { Config } from '../config/config.ts';
+import { raiseDescriptorLimit } from '../config/descriptor-budget.ts';
 import { grouped } from '../core/coordinator/failure.ts';
 import type { Env } from '../env/env.ts';
 import type { InProcessTransport } from '../grpc-server/transports/in-process.ts';
-import { type HttpApplication, httpConnectionsMax, type Readiness, type Stranger } from '../observe/http.ts';
+import type { HttpApplication, Readiness, Stranger } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import { BodyReader, type BodyReaderDependencies } from './body-reader.ts';
 import { BrowserGuard, servePreflight } from './browser-guard.ts';
@@ -26,6 +27,8 @@ export interface HttpApiDependencies extends BodyReaderDependencies {
   readonly readiness: () => Readiness;
   /** Returns the node's host names, including those in its current certificate. */
   readonly ownNames: () => readonly string[];
+  /** Returns `http.connections_max`, or less if the node has too few file descriptors. */
+  readonly connectionsMax: () => number;
 }
 
 /** The allowance for the URL, in addition to the limit on headers. */
@@ -42,7 +45,7 @@ const pipelinedRequestsMax = 16;
 
 export class HttpApi implements HttpApplication {
   readonly serverOptions: ServerOptions;
-  readonly connectionsMax: number;
+  readonly #connectionsMax: () => number;
   readonly #config: Config;
   readonly #env: Env;
   readonly #guard: BrowserGuard;
@@ -63,13 +66,12 @@ export class HttpApi implements HttpApplication {
     });
     this.#connections = new Connections(
       { env: this.#env, endStreamsOf: (connection) => this.#context.transport.endStreamsOf(connection) },
-      { connectionsMax: http.connectionsMax, ageMs: limits.connectionAgeMs, stalledMsMax },
+      { connectionsMax: dependencies.connectionsMax, ageMs: limits.connectionAgeMs, stalledMsMax },
     );
     this.#console = http.console ? new ConsoleFiles() : undefined;
     const bodies = new BodyReader(dependencies, { ...limits, bodyMsMax: http.bodyMsMax });
     this.#context = { env: this.#env, bodies, transport: startingTransport(dependencies) };
-    // This is only a backstop. `Connections` and the TLS gate each evict their oldest connections before the port is full.
-    this.connectionsMax = 2 * (http.connectionsMax + httpConnectionsMax);
+    this.#connectionsMax = dependencies.connectionsMax;
     this.serverOptions = {
       maxHeaderSize: limits.headerBytesMax + urlBytesMax,
       headersTimeout: headersMsMax,
@@ -130,15 +132,22 @@ export class HttpApi implements HttpApplication {
       stranger.report?.();
       return new Rejection(401, stranger.problem);
     }
-    const connection = this.#connections.claim(response.req.socket);
-    if (connection !== undefined && connection.requests < pipelinedRequestsMax) return connection;
+    const connection = this.#connections.of(response.req.socket);
+    if (connection.requests < pipelinedRequestsMax) return connection;
     response.setHeader('Connection', 'close');
-    if (connection !== undefined)
-      return new Rejection(429, `a connection may pipeline at most ${pipelinedRequestsMax} requests`);
-    const limit = grouped(this.#config.http.connectionsMax);
-    return new Rejection(
-      429,
-      `the node has reached its limit of ${limit} HTTP connections. Reuse connections, or raise http.connections_max`,
+    return new Rejection(429, `a connection may pipeline at most ${pipelinedRequestsMax} requests`);
+  }
+
+  #rejectConnection(response: ServerResponse): void {
+    const limit = this.#connectionsMax();
+    const advice =
+      limit < this.#config.http.connectionsMax
+        ? raiseDescriptorLimit
+        : 'Reuse connections, or raise http.connections_max';
+    response.setHeader('Connection', 'close');
+    reject(
+      response,
+      new Rejection(429, `the node has reached its limit of ${grouped(limit)} HTTP connections. ${advice}`),
     );
   }
 
@@ -158,7 +167,13 @@ export class HttpApi implements HttpApplication {
       if (connection.phase === 'expired' && connection.requests === 0) connection.socket.end();
       if (--this.#exchanges === 0) this.#onIdle?.();
     });
-    this.#route(exchange)?.catch((error: unknown) => sendProblem(response, rpcErrorOf(error, exchange)));
+    exchange.context.transport.identify(exchange, (isAuthenticated) => {
+      if (exchange.isOver) return;
+      exchange.isAuthenticated = isAuthenticated;
+      if (isAuthenticated && !this.#connections.claim(connection)) this.#rejectConnection(response);
+      else
+        this.#route(exchange)?.catch((error: unknown) => sendProblem(response, rpcErrorOf(error, exchange)));
+    });
   }
 
   #route(exchange: Exchange): Promise<void> | undefined {
@@ -180,6 +195,8 @@ function startingTransport({ readiness, log }: HttpApiDependencies): ExchangeCon
     return new Rejection(503, `${reason}; the request was not executed. Retry, or use another node`);
   };
   return {
+    identify: (_origin, done) => done(false),
+    rejectionOf: starting,
     unary: () => Promise.reject(starting()),
     stream: () => {
       throw starting();

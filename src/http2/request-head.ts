@@ -13,6 +13,8 @@ export interface RequestHead {
   readonly contentLength: number | undefined;
   /** A slot in which the server caches how to serve requests with these headers. */
   plan?: unknown;
+  /** A slot in which the server caches the credentials in these headers. */
+  credentials?: unknown;
 }
 
 export type HeaderError = 'too-large' | 'malformed';

@@ -55,6 +55,8 @@ export class Http2Stream implements SendingStream {
   sendWindow: number;
   /** The extra receive window beyond the initial size. */
   widenedBy = 0;
+  /** Whether the stream may take extra receive window from the upload budget. */
+  mayWiden = true;
   /** True once the peer has finished sending. */
   isHalfClosed = false;
   closed = false;
@@ -265,7 +267,7 @@ export class Http2Stream implements SendingStream {
     let increment = this.#credited;
     this.#credited = 0;
     // The peer is using up its initial window, so try to enlarge it.
-    if (this.widenedBy === 0) {
+    if (this.widenedBy === 0 && this.mayWiden) {
       this.widenedBy = this.#host.widening();
       increment += this.widenedBy;
     }

@@ -12,6 +12,7 @@ import { Metrics } from '../observe/metrics.ts';
 import type { Tracer } from '../observe/tracing/span.ts';
 import { BackgroundWork } from '../repair/background-work.ts';
 import type { NodeOverrides } from './node-overrides.ts';
+import { type PortSlots, portSlots } from './port-slots.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
 import { type AccessParts, wireAccess } from './wiring/wire-access.ts';
 
@@ -33,6 +34,7 @@ export interface Foundation {
   /** `undefined` if the node has no certificate, in which case all its ports use plaintext. */
   readonly security: SecurePorts | undefined;
   readonly access: AccessParts;
+  readonly slots: PortSlots;
 }
 
 export async function createFoundation(config: Config, overrides: NodeOverrides): Promise<Foundation> {
@@ -57,6 +59,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
     }),
     layout,
     access: await wireAccess({ env, log, layout, metrics }, config),
+    slots: portSlots({ env, log, layout, metrics }, config, overrides.descriptorsMax),
     keyHash64: rememberingLast(hash64),
     admission,
     background: new BackgroundWork(

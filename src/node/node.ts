@@ -74,7 +74,7 @@ export class Node {
     givenUp?: Promise<unknown>,
   ): Promise<Node> {
     const foundation = await createFoundation(config, overrides);
-    const { env, metrics, layout, security } = foundation;
+    const { env, metrics, layout, security, slots } = foundation;
     const endOfTick = (): Promise<void> => yieldToEventLoop(env.timers);
     let node: Node | undefined;
     const readiness = (): Readiness => {
@@ -82,11 +82,19 @@ export class Node {
       return reason === undefined ? { kind: 'ready' } : { kind: 'unready', reason };
     };
     metrics.ready.readWith(() => (readiness().kind === 'ready' ? 1 : 0));
-    const api = config.http.api ? await wireHttpApi(config, foundation, readiness) : undefined;
+    const api = config.http.api
+      ? await wireHttpApi(config, foundation, readiness, slots.apiConnectionsMax)
+      : undefined;
     // Open this port first, because reading a large store and waiting for peers can be slow, and supervisors restart a node that
     // doesn't respond.
     const http = (overrides.openHttpPort ?? startHttp)(
-      { metrics: { text: () => metrics.text(endOfTick) }, readiness, gate: security?.http, api },
+      {
+        metrics: { text: () => metrics.text(endOfTick) },
+        readiness,
+        gate: security?.http,
+        api,
+        slots: slots.http,
+      },
       { host: config.listen.host, port: layout.self.httpPort },
     );
     // Ignore the error for now. If the port is in use, the node is probably already running, and opening the store fails with a
@@ -188,6 +196,7 @@ export class Node {
         ),
         descriptors,
         gate: this.#parts.security?.clients,
+        slots: this.#parts.slots.client,
         access: this.#parts.access.control,
         tracer: this.#parts.tracer,
         reportIncident: this.#parts.reportIncident,

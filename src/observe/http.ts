@@ -17,6 +17,8 @@ import {
   type Server as NetServer,
   type Socket,
 } from 'node:net';
+import { ConnectionSlots } from '../env/connection-slots.ts';
+import { systemEnv } from '../env/system-env.ts';
 import { metricsContentType } from './metrics.ts';
 
 export type Readiness = { readonly kind: 'ready' } | { readonly kind: 'unready'; readonly reason: string };
@@ -28,13 +30,14 @@ export interface HttpDependencies {
   /** Authenticates connections. Without it, all endpoints are public and use plaintext. */
   readonly gate?: HttpGate | undefined;
   readonly api?: HttpApplication | undefined;
+  /** Limits the connections. By default, the limit is `httpConnectionsMax`. */
+  readonly slots?: ConnectionSlots;
 }
 
 /** Serves the paths that aren't monitoring endpoints. */
 export interface HttpApplication {
   /** Replaces the port's limits, which are too tight for tokens, uploads and streams. */
   readonly serverOptions: ServerOptions;
-  readonly connectionsMax: number;
   /** Called once, before the server accepts connections. */
   attach(server: Server): void;
   serve(request: IncomingMessage, response: ServerResponse, stranger: Stranger | undefined): void;
@@ -115,7 +118,10 @@ export async function startHttp(
   api?.attach(server);
   const open = new Set<Socket>();
   const listener = gate === undefined ? server : gatedListener(server, gate, { open, strangers });
-  listener.maxConnections = api?.connectionsMax ?? httpConnectionsMax;
+  const slots =
+    dependencies.slots ??
+    new ConnectionSlots({ timers: systemEnv().timers, connectionsMax: () => httpConnectionsMax });
+  listener.on('connection', (socket: Socket) => slots.admit(socket));
   await listen(listener, options);
   // node:http enforces its timeouts only after this event, which a server behind the gate would never emit.
   if (listener !== server) server.emit('listening');

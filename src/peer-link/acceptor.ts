@@ -77,6 +77,7 @@ export class Acceptor {
     if (accepted !== undefined) {
       accepted.timer.cancel();
       accepted.caller = hello;
+      stream.trust?.();
     }
     return reply(true, own());
   }

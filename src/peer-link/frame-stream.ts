@@ -52,6 +52,8 @@ export interface StreamEnd {
   reason(): NetworkError | undefined;
   /** See `FrameStream.impostor`. */
   impostor?(id: string): string | undefined;
+  /** See `FrameStream.trust`. */
+  trust?(): void;
   /** Called once, when the stream has stopped sending and receiving. */
   finished(): void;
 }
@@ -125,6 +127,10 @@ export class GrpcFrameStream implements FrameStream, StreamReceiver {
 
   impostor(id: string): string | undefined {
     return this.#end.impostor?.(id);
+  }
+
+  trust(): void {
+    this.#end.trust?.();
   }
 
   widen(bytes: number): void {

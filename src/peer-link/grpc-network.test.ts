@@ -5,6 +5,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { crc32 } from 'node:zlib';
 import * as grpc from '@grpc/grpc-js';
 import { afterEach, expect, test } from 'vitest';
+import { ConnectionSlots } from '../env/connection-slots.ts';
 import type { FrameStream, NetworkError } from '../env/network.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { GrpcNetwork } from './grpc-network.ts';
@@ -59,10 +60,12 @@ test('reports a gRPC server that is not a peer', async () => {
 });
 
 test('closes connections above the limit immediately without affecting the others', async () => {
-  const small = new GrpcNetwork({ env }, { closeGraceMs: 100, connectionsMax: 2 });
-  const listener = await small.listen({ host, port: 0 }, (_channel, stream) =>
-    stream.onFrame((frame) => stream.send(frame)),
-  );
+  const slots = new ConnectionSlots({ timers: env.timers, connectionsMax: () => 2 });
+  const small = new GrpcNetwork({ env, slots }, { closeGraceMs: 100 });
+  const listener = await small.listen({ host, port: 0 }, (_channel, stream) => {
+    stream.trust?.();
+    stream.onFrame((frame) => stream.send(frame));
+  });
   const streams = (['data', 'control'] as const).map((channel) =>
     small.dial({ host, port: listener.port }, channel),
   );

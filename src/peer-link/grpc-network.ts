@@ -12,6 +12,7 @@
 import type { Server, Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
 import { UploadBudget } from '../core/admission/upload-window.ts';
+import { type ConnectionSlots, slotOf } from '../env/connection-slots.ts';
 import type { Env } from '../env/env.ts';
 import {
   type FrameStream,
@@ -32,6 +33,7 @@ import { tlsFailureText } from '../tls/tls-failure.ts';
 import { connectionText } from './connection-text.ts';
 import { GrpcFrameStream } from './frame-stream.ts';
 import { type PeerSockets, tcpSockets } from './peer-sockets.ts';
+import { UnknownCallers } from './unknown-callers.ts';
 
 export interface GrpcNetworkOptions {
   /** The frame size limit, which must be the same on all nodes. Default 16 MiB, which fits an 8 MiB record and its overhead. */
@@ -50,10 +52,13 @@ export interface GrpcNetworkOptions {
   readonly closeGraceMs?: number;
   /** The maximum number of concurrent streams per connection. A node opens only one. Default 8. */
   readonly streamsPerConnectionMax?: number;
-  /**
-   * The maximum number of connections per port. Further connections are closed immediately. Default 10,000, enough for 2,000 peers.
-   */
-  readonly connectionsMax?: number;
+}
+
+export interface GrpcNetworkDependencies {
+  readonly env: Env;
+  readonly sockets?: PeerSockets | undefined;
+  /** Limits the incoming connections. A network that only dials doesn't need it. */
+  readonly slots?: ConnectionSlots;
 }
 
 /** These names are part of the protocol and must not change. */
@@ -83,17 +88,16 @@ const flushLater = (flush: () => void): void => process.nextTick(flush);
 export class GrpcNetwork implements Network {
   readonly #env: Env;
   readonly #sockets: PeerSockets;
+  readonly #slots: ConnectionSlots | undefined;
   readonly #options: Required<GrpcNetworkOptions> & { frameBytesMax: number };
   readonly #connectionOptions: ConnectionOptions;
   readonly #streams = new Set<GrpcFrameStream>();
   readonly #listeners = new Set<Listener>();
 
-  constructor(
-    dependencies: { readonly env: Env; readonly sockets?: PeerSockets | undefined },
-    options: GrpcNetworkOptions = {},
-  ) {
+  constructor(dependencies: GrpcNetworkDependencies, options: GrpcNetworkOptions = {}) {
     this.#env = dependencies.env;
     this.#sockets = dependencies.sockets ?? tcpSockets;
+    this.#slots = dependencies.slots;
     this.#options = {
       frameBytesMax: 16 * 1024 * 1024,
       sendBytesMax: 1024 * 1024,
@@ -102,7 +106,6 @@ export class GrpcNetwork implements Network {
       keepaliveTimeoutMs: 5_000,
       closeGraceMs: 1_000,
       streamsPerConnectionMax: 8,
-      connectionsMax: 10_000,
       ...options,
     };
     const { windowBytes, keepaliveMs, keepaliveTimeoutMs, closeGraceMs, streamsPerConnectionMax } =
@@ -130,11 +133,14 @@ export class GrpcNetwork implements Network {
     const env = this.#env;
     const accepted = new Set<GrpcFrameStream>();
     const connections = new Set<ServerConnection>();
+    const unknown = new UnknownCallers();
     const serve = (stream: Http2Stream, head: RequestHead, session: Session): void => {
+      unknown.openedStream(session.socket);
       const channel = channelOfRequest(stream, head);
       if (channel !== undefined) accept(channel, this.#accepted(stream, session, accepted));
     };
     const server = this.#sockets.createServer((socket, problem) => {
+      if (socket.destroyed) return; // The port was full.
       socket.on('error', () => socket.destroy());
       const connection = new ServerConnection(
         {
@@ -146,16 +152,17 @@ export class GrpcNetwork implements Network {
         },
         this.#connectionOptions,
       );
+      unknown.add(socket);
       connections.add(connection);
       socket.on('close', () => connections.delete(connection));
     });
     // Track every socket, including those that haven't finished the TLS handshake.
     const sockets = new Set<Socket>();
-    server.on('connection', (socket) => {
+    server.prependListener('connection', (socket) => {
+      if (this.#slots?.admit(socket) === false) return;
       sockets.add(socket);
       socket.on('close', () => sockets.delete(socket));
     });
-    server.maxConnections = this.#options.connectionsMax;
     const port = await listening(server, address);
     let closed: Promise<void> | undefined;
     const listener: Listener = {
@@ -269,6 +276,7 @@ export class GrpcNetwork implements Network {
           reason,
           finished,
           impostor: (id) => this.#sockets.impostor?.(socket, id),
+          trust: () => slotOf(socket)?.authenticate(),
         },
         this.#env,
         this.#options,

@@ -10,6 +10,7 @@ import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { type Caller, callerOf } from '../core/tls/caller.ts';
 import { certificateProblem, problemText } from '../core/tls/certificate-problem.ts';
+import { inheritSlot } from '../env/connection-slots.ts';
 import type { Env, Timer } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { LogThrottle } from '../observe/log-throttle.ts';
@@ -164,6 +165,7 @@ export class Gate {
       socket.destroy();
       return;
     }
+    inheritSlot(socket, arrival.socket);
     this.#leaves.delete(String(socket.remoteAddress));
     socket.on('error', () => socket.destroy());
     if (this.#options.certificates === 'off') {

@@ -20,6 +20,7 @@ const asked: KeyRequest[] = [];
 let mayRead = true;
 const denied = { kind: 'permission-denied', identity: 'writer', permission: 'read:agreed' } as const;
 const rights: CallerRights = {
+  isAuthenticated: true,
   objection: () => undefined,
   grants: () => [],
   refusal: (verb) => (verb === 'read' && !mayRead ? denied : undefined),

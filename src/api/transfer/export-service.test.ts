@@ -44,6 +44,7 @@ test.each([
 test.each(['read', 'inspect'])('an export ends when the %s permission is revoked', async (verb) => {
   let isWithdrawn = false;
   const rights = {
+    isAuthenticated: true,
     objection: () => undefined,
     refusal: (wanted: string) =>
       isWithdrawn && wanted === verb

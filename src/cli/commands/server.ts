@@ -4,6 +4,7 @@ import { ConfigError } from '../../config/config-error.ts';
 import { planMemory } from '../../config/memory-budget.ts';
 import type { ParsedConfig } from '../../config/parse-config.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
+import { descriptorLimit } from '../../env/descriptor-limit.ts';
 import type { Node as NodeType } from '../../node/node.ts';
 import type { NodeOverrides } from '../../node/node-overrides.ts';
 import type { Logger } from '../../observe/log.ts';
@@ -143,7 +144,14 @@ async function runNode(
     const { config: joined, ...overrides } = await memberOf(config, { ...links, log }, ending);
     node = await Node.start(
       joined,
-      { ...overrides, ...links, log, tracer: tracing?.tracer, processMetrics: true },
+      {
+        ...overrides,
+        ...links,
+        log,
+        tracer: tracing?.tracer,
+        processMetrics: true,
+        descriptorsMax: descriptorLimit(),
+      },
       ending,
     );
   } catch (error) {

@@ -15,6 +15,8 @@ export interface PresentedCredentials {
 }
 
 export interface CallerRights {
+  /** True if `objection` would return nothing. Reading this doesn't report a violation. */
+  readonly isAuthenticated: boolean;
   /** Returns a failure if the caller can be rejected without even reading its request. */
   objection(): Failure | undefined;
   /**

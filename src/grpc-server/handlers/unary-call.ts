@@ -12,6 +12,7 @@ import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, Session, StreamReceiver } from '../../http2/stream.ts';
+import { credentialsOf } from '../caller-access.ts';
 import { failureBlock, responseFields } from '../failure-block.ts';
 import { isPlainType, ownHeaders, PlainCall, timeoutMsOf } from '../grpc-protocol.ts';
 import {
@@ -106,17 +107,6 @@ function unaryPlan(
   if (!isGrpc) return undefined;
   const shown = credentialsOf(session, authorization);
   return { path, take, rejectUnread, timeoutMs, headerBytes, isRetry, shown, traceparent, tracestate };
-}
-
-const lastCredentials = new WeakMap<Session, PresentedCredentials>();
-
-/** Reuses a connection's credentials, so that a header that differs on every call doesn't cause the token to be checked again. */
-function credentialsOf(session: Session, authorization: string | undefined): PresentedCredentials {
-  const last = lastCredentials.get(session);
-  if (last !== undefined && last.authorization === authorization) return last;
-  const shown = { authorization };
-  lastCredentials.set(session, shown);
-  return shown;
 }
 
 /** Joins repeated headers with commas, as HTTP does. */

@@ -7,7 +7,9 @@ import { type StatusObject, status } from '@grpc/grpc-js';
 import { grouped } from '../../core/coordinator/failure.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../../gen/kindred/v1/types.ts';
+import type { CallAuthenticator } from '../call-authenticator.ts';
 import type { CallFailuresDependencies } from '../call-failures.ts';
+import { whenVerified } from '../caller-access.ts';
 import type { HandlerParts } from '../handlers/handler-parts.ts';
 import type {
   CallStream,
@@ -29,7 +31,8 @@ export interface CallOrigin extends IncomingCall {
 }
 
 interface Dependencies extends Pick<CallFailuresDependencies, 'env' | 'refused' | 'reportIncident'> {
-  readonly parts: Pick<HandlerParts, 'admission' | 'rules' | 'untaken'>;
+  readonly parts: Pick<HandlerParts, 'access' | 'admission' | 'rules' | 'untaken'>;
+  readonly authenticator: CallAuthenticator;
 }
 
 export class InProcessTransport {
@@ -45,6 +48,19 @@ export class InProcessTransport {
     this.#dependencies = dependencies;
     this.#routes = routes;
     this.#messageBytesMax = messageBytesMax;
+  }
+
+  /** Reports whether the caller has valid credentials or needs none. This is synchronous unless a new JWT must be verified. */
+  identify(origin: CallOrigin, done: (isAuthenticated: boolean) => void): void {
+    const { authenticator, parts } = this.#dependencies;
+    if (authenticator.isAuthenticated(origin)) done(true);
+    else whenVerified(parts.access, origin, () => done(authenticator.isAuthenticated(origin)));
+  }
+
+  /** Returns the error for a call that needs credentials and has no valid ones. Call this before reading the request. */
+  rejectionOf(path: string, origin: CallOrigin): RpcError | undefined {
+    const rejection = this.#dependencies.authenticator.rejection(path, origin, origin.isRetry());
+    return rejection && RpcError.of(rejection);
   }
 
   /** Resolves to the encoded response, or rejects with RpcError. */

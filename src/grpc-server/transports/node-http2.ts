@@ -15,11 +15,15 @@ import {
 } from 'node:http2';
 import type { Server, StatusObject, status } from '@grpc/grpc-js';
 import { type UploadBudget, uploadWindow } from '../../core/admission/upload-window.ts';
+import { slotOf } from '../../env/connection-slots.ts';
 import type { Env } from '../../env/env.ts';
 import { frameMessage } from '../../grpc/framing.ts';
 import { endWhenOld } from '../../http2/connection-age.ts';
 import { initialWindow, windowMax } from '../../http2/frame.ts';
 import { connectionWindow } from '../../http2/receive-window.ts';
+import type { CallAuthenticator } from '../call-authenticator.ts';
+import { credentialsOf } from '../caller-access.ts';
+import { failureHeaders, responseHeaders } from '../failure-block.ts';
 import { isPlainType, ownHeaders, PlainCall, timeoutMsOf } from '../grpc-protocol.ts';
 import {
   type CallRoutes,
@@ -30,6 +34,7 @@ import {
   type RejectUnread,
   type TakeUnaryCall,
 } from '../incoming-call.ts';
+import { authenticatedNodeStreams, type ServeNodeStream } from './authenticated-streams.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 import { ageGraceMs } from './own-connections.ts';
 
@@ -42,6 +47,7 @@ export interface NodeHttp2Dependencies {
   readonly env: Env;
   readonly uploads: UploadBudget;
   readonly routes: CallRoutes;
+  readonly authenticator: CallAuthenticator;
   /** Asks a connection's long-lived streams to finish. */
   readonly endStreamsOf: (connection: object) => void;
 }
@@ -62,15 +68,16 @@ export function serveNodeHttp2(
   const internals = grpc as unknown as GrpcInternals;
   for (const http2 of internals.http2Servers.keys()) {
     http2.on('session', (session) => {
-      widenWindows(session, dependencies.uploads);
+      const slot = slotOf(session.socket);
+      if (slot?.isAuthenticated === false) {
+        slot.onAuthenticated = () => widenWindows(session, dependencies.uploads);
+        slot.shutdown = () => session.close();
+      } else widenWindows(session, dependencies.uploads);
       endSessionWhenOld(session, dependencies, options);
     });
-    const others = http2.listeners('stream') as ((
-      stream: ServerHttp2Stream,
-      headers: IncomingHttpHeaders,
-    ) => void)[];
+    const others = http2.listeners('stream') as ServeNodeStream[];
     http2.removeAllListeners('stream');
-    http2.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
+    const serve: ServeNodeStream = (stream, headers) => {
       const take = isPlain(headers) ? dependencies.routes.unary.get(headers[':path'] as string) : undefined;
       if (take === undefined) {
         shortenTimeout(headers);
@@ -80,7 +87,8 @@ export function serveNodeHttp2(
       }
       internals.onStreamOpened(stream);
       new NodeUnaryCall(stream, headers, dependencies, options.messageBytesMax, take).listen();
-    });
+    };
+    http2.on('stream', authenticatedNodeStreams(dependencies.authenticator, serve));
   }
 }
 
@@ -143,13 +151,6 @@ function isPlain(headers: IncomingHttpHeaders): boolean {
   return timeout === undefined || timeoutMsOf(timeout as string) !== undefined;
 }
 
-/** The same response headers that grpc-js sends. */
-const responseHeaders: OutgoingHttpHeaders = {
-  ':status': 200,
-  'content-type': 'application/grpc+proto',
-  'grpc-accept-encoding': 'identity,deflate,gzip',
-  'grpc-encoding': 'identity',
-};
 const withTrailers = { waitForTrailers: true };
 const okTrailers: OutgoingHttpHeaders = { 'grpc-status': '0', 'grpc-message': 'OK' };
 
@@ -202,7 +203,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
   }
 
   get shown(): PresentedCredentials {
-    this.#shown ??= { authorization: this.#headers.authorization };
+    this.#shown ??= credentialsOf(this.connection, this.#headers.authorization);
     return this.#shown;
   }
 
@@ -215,7 +216,7 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
   }
 
   get cancelled(): boolean {
-    return this.isOver || this.stream.destroyed;
+    return this.isOver || this.stream.closed || this.stream.destroyed;
   }
 
   headerBytes(): number {
@@ -253,16 +254,10 @@ class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
   }
 
   /** Sends a trailers-only response. Any further request data is discarded. */
-  fail({ code, details, metadata }: StatusObject): void {
+  fail(status: StatusObject): void {
     if (this.#responded || this.cancelled) return;
     this.#responded = true;
-    const headers = {
-      ...responseHeaders,
-      'grpc-status': code,
-      'grpc-message': encodeURI(details),
-      ...metadata.toHttp2Headers(),
-    };
-    this.stream.respond(headers, { endStream: true });
+    this.stream.respond(failureHeaders(status), { endStream: true });
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { LimitConfig } from '../../config/config.ts';
 import type { UploadBudget } from '../../core/admission/upload-window.ts';
+import { slotOf } from '../../env/connection-slots.ts';
 import type { Env } from '../../env/env.ts';
 import { ServerConnection, type ServeStream } from '../../http2/server-connection.ts';
 
@@ -45,6 +46,8 @@ export class OwnConnections {
         keepaliveTimeoutMs,
       },
     );
+    const slot = slotOf(socket);
+    if (slot !== undefined) slot.shutdown = () => connection.shutdown('unauthenticated');
     this.#open.add(connection);
     socket.on('close', () => this.#open.delete(connection));
   }

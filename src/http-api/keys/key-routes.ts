@@ -62,6 +62,9 @@ export async function serveKeys(exchange: Exchange): Promise<void> {
       response.setHeader('Allow', allowed);
       throw new Rejection(405, `the method ${method} is not allowed here; use ${allowed}`);
     }
+    const rejection =
+      handler.rpc === '' ? undefined : exchange.context.transport.rejectionOf(handler.rpc, exchange);
+    if (rejection !== undefined) throw rejection;
     await handler.serve(exchange, params, url.slice(split + 1));
   } catch (thrown) {
     const error = httpErrorOf(thrown, exchange);

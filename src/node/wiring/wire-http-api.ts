@@ -15,6 +15,7 @@ export async function wireHttpApi(
   config: Config,
   { env, log, admission, security }: Pick<Foundation, 'env' | 'log' | 'admission' | 'security'>,
   readiness: () => Readiness,
+  connectionsMax: () => number = () => config.http.connectionsMax,
 ): Promise<NodeHttpApi> {
   const { HttpApi } = await import('../../http-api/http-api.ts');
   const hosts = [ownMember(config).host, config.listen.host];
@@ -22,5 +23,5 @@ export async function wireHttpApi(
     ...hosts,
     ...(security?.certificates.current.bearer.names.dns ?? []),
   ];
-  return new HttpApi({ env, log, uploads: admission.uploads, readiness, ownNames }, config);
+  return new HttpApi({ env, log, uploads: admission.uploads, readiness, ownNames, connectionsMax }, config);
 }

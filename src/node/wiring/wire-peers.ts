@@ -41,7 +41,8 @@ export function wirePeers(
   const reads = options.newestFormat ?? newestFormat;
   const { frameBytesMax } = linkLimits(config, layout.map);
   const sockets = routedSockets(config.peers.routes, security?.peers);
-  const network = options.network ?? new GrpcNetwork({ env, sockets }, { frameBytesMax });
+  const network =
+    options.network ?? new GrpcNetwork({ env, sockets, slots: foundation.slots.peer }, { frameBytesMax });
   if (network instanceof GrpcNetwork)
     layout.onChange((map) => network.allowFrames(linkLimits(config, map).frameBytesMax));
   const peers: Peers = new Peers(

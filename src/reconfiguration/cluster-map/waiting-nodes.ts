@@ -43,10 +43,6 @@ export class WaitingNodes implements BackgroundService {
 
   /** Handles an incoming `joining` stream. */
   accept(stream: FrameStream): void {
-    if (this.#waiting.size >= waitingMax) {
-      stream.close();
-      return;
-    }
     this.#waiting.set(stream, undefined);
     stream.onClose(() => this.#waiting.delete(stream));
     stream.onFrame((frame) => {
@@ -63,6 +59,13 @@ export class WaitingNodes implements BackgroundService {
         stream.close();
         return;
       }
+      // Streams that have sent no request don't count, or they could keep a node from joining. The network limits them.
+      const others = [...this.#waiting].filter(([other, node]) => other !== stream && node !== undefined);
+      if (others.length >= waitingMax) {
+        stream.close();
+        return;
+      }
+      stream.trust?.();
       this.#waiting.set(stream, waitingNode(request));
       this.#tellMap(stream);
     });

@@ -1,0 +1,70 @@
+/** Fits the connection limits of a node's ports to its file descriptors, and reports the connections that they close. */
+
+import type { Config } from '../config/config.ts';
+import { type ConnectionPlan, planConnections, raiseDescriptorLimit } from '../config/descriptor-budget.ts';
+import { grouped } from '../core/coordinator/failure.ts';
+import { ConnectionSlots } from '../env/connection-slots.ts';
+import type { Env } from '../env/env.ts';
+import type { Logger } from '../observe/log.ts';
+import { LogThrottle } from '../observe/log-throttle.ts';
+import type { Metrics } from '../observe/metrics.ts';
+
+export interface PortSlots {
+  readonly client: ConnectionSlots;
+  readonly http: ConnectionSlots;
+  readonly peer: ConnectionSlots;
+  /** Returns how many of the HTTP port's connections may use the API. */
+  readonly apiConnectionsMax: () => number;
+}
+
+export interface PortSlotsDependencies {
+  readonly env: Env;
+  readonly log: Logger;
+  readonly metrics: Metrics;
+  readonly layout: { readonly members: { readonly length: number } };
+}
+
+const warningEveryMs = 60_000;
+
+export function portSlots(
+  { env, log, metrics, layout }: PortSlotsDependencies,
+  { limits, http }: Pick<Config, 'limits' | 'http'>,
+  descriptorsMax: number = Number.MAX_SAFE_INTEGER,
+): PortSlots {
+  const wanted = { clients: limits.connectionsMax, api: http.api ? http.connectionsMax : 0 };
+  // The plan isn't cached, because the peers' share grows with the cluster.
+  const plan = (): ConnectionPlan =>
+    planConnections(descriptorsMax, { ...wanted, members: layout.members.length });
+  const { clients, api } = plan();
+  if (clients < wanted.clients || api < wanted.api) {
+    const lowered = `limits.connections_max to ${grouped(clients)}${http.api ? ` and http.connections_max to ${grouped(api)}` : ''}`;
+    log.warn(
+      { descriptorsMax },
+      `this node may open only ${grouped(descriptorsMax)} file descriptors, so it has lowered ${lowered}. ${raiseDescriptorLimit}`,
+    );
+  }
+  const throttle = new LogThrottle(warningEveryMs);
+  const slots = (port: 'client' | 'http' | 'peer', connectionsMax: () => number): ConnectionSlots =>
+    new ConnectionSlots({
+      timers: env.timers,
+      connectionsMax,
+      onClosed(reason) {
+        metrics.connectionsRejected.with(port, reason).add();
+        if (reason !== 'too-many' || !throttle.allows(port, env.clock.monotonicMs())) return;
+        const isConfigured = port === 'client' && connectionsMax() === wanted.clients;
+        const advice = isConfigured
+          ? 'Reuse connections, or raise limits.connections_max'
+          : raiseDescriptorLimit;
+        log.warn(
+          { port },
+          `a connection was rejected: the ${port} port has reached its limit of ${grouped(connectionsMax())} connections. ${advice}`,
+        );
+      },
+    });
+  return {
+    client: slots('client', () => plan().clients),
+    http: slots('http', () => plan().api + plan().monitoring),
+    peer: slots('peer', () => plan().peers),
+    apiConnectionsMax: () => plan().api,
+  };
+}

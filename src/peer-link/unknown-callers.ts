@@ -1,0 +1,34 @@
+/** Limits the memory of the peer port's connections until they present a node certificate or complete a handshake. */
+
+import type { Socket } from 'node:net';
+import { MemoryShare } from '../core/admission/memory-share.ts';
+import { slotOf } from '../env/connection-slots.ts';
+import { callerAt } from '../tls/connection-caller.ts';
+
+const bytesMax = 8 * 1024 * 1024;
+/** The charge for each stream. It keeps unknown callers far below the `Acceptor`'s limit on streams. */
+const streamBytes = 8 * 1024;
+
+export class UnknownCallers {
+  readonly #memory = new MemoryShare<Socket>(bytesMax);
+
+  /** Charges a new connection for every byte that it sends before it authenticates. */
+  add(socket: Socket): void {
+    const slot = slotOf(socket);
+    if (slot === undefined) return;
+    const received = (bytes: Buffer): void => this.#charge(socket, bytes.length);
+    const release = (): void => this.#memory.release(socket.off('data', received));
+    socket.on('data', received).once('close', release);
+    slot.onAuthenticated = release;
+    if (callerAt({ socket }) !== undefined) slot.authenticate();
+  }
+
+  openedStream(socket: Socket): void {
+    this.#charge(socket, streamBytes);
+  }
+
+  #charge(socket: Socket, bytes: number): void {
+    if (slotOf(socket)?.isAuthenticated !== false) return;
+    for (const evicted of this.#memory.charge(socket, bytes)) evicted.destroy();
+  }
+}
