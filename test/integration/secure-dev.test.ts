@@ -14,6 +14,7 @@ import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { quickFlags } from '../support/clusters/real-cluster.ts';
 import { Conversation } from '../support/docs/conversation.ts';
+import { RawConnection, send } from '../support/http/http-client.ts';
 
 const run = promisify(execFile);
 
@@ -51,8 +52,14 @@ test('the printed commands work against a secure cluster, and a new node joins i
   for (const url of [greeting, state, new URL('/sign-in/guess', link)])
     expect((await fetch(url)).status).toBe(403);
   const signedIn = await fetch(link, { redirect: 'manual' });
-  const headers = { cookie: signedIn.headers.get('set-cookie')?.split(';')[0] as string };
-  expect(await (await fetch(greeting, { headers })).text()).toBe('hello');
+  // A browser would send a cookie to every other port of this host.
+  expect(signedIn.headers.has('set-cookie')).toBe(false);
+  const headers = { 'kindred-session': /[0-9a-f]{32}/.exec(await signedIn.text())?.[0] as string };
+  // Connections that never sign in don't lock out the browser.
+  const idle = Array.from({ length: 300 }, () => new RawConnection(Number(greeting.port)));
+  await Promise.race(idle.map(({ closed }) => closed));
+  expect(await send(Number(greeting.port), greeting.pathname, { headers })).toMatchObject({ text: 'hello' });
+  for (const { socket } of idle) socket.destroy();
   expect(await (await fetch(state, { headers })).json()).toMatchObject({ kind: 'state' });
   expect((await fetch(link, { redirect: 'manual' })).status).toBe(403);
   await dev.until((line) => line.includes('To sign in another, open: http'), from);

@@ -10,12 +10,11 @@ import { KeyValueService } from '../gen/kindred/v1/kv_pb.ts';
 import { OperationService } from '../gen/kindred/v1/operation_pb.ts';
 import { TopologyService } from '../gen/kindred/v1/topology_pb.ts';
 import { WatchService } from '../gen/kindred/v1/watch_pb.ts';
-import { storedToken } from './token.ts';
+import { credentialHeaders } from './token.ts';
 
 const authorize: Interceptor = (next) => (request) => {
-  const token = storedToken();
-  if (token !== undefined && !request.header.has('authorization')) {
-    request.header.set('authorization', `Bearer ${token}`);
+  for (const [name, value] of Object.entries(credentialHeaders())) {
+    if (!request.header.has(name)) request.header.set(name, value);
   }
   return next(request);
 };

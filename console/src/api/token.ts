@@ -10,3 +10,13 @@ export function storeToken(token: string | undefined): void {
   if (token === undefined) sessionStorage.removeItem(storageKey);
   else sessionStorage.setItem(storageKey, token);
 }
+
+/** Returns the headers that identify the user. The sign-in link of `kindred dev --secure` stores the session. */
+export function credentialHeaders(): Record<string, string> {
+  const token = storedToken();
+  const session = localStorage.getItem('kindred.session');
+  return {
+    ...(token !== undefined && { authorization: `Bearer ${token}` }),
+    ...(session !== null && { 'kindred-session': session }),
+  };
+}

@@ -7,7 +7,7 @@ import type {
   StateResponse,
 } from '../../../../src/cli/dev/playground/playground-state.ts';
 import { queryClient } from '../../api/query-client.ts';
-import { storedToken } from '../../api/token.ts';
+import { credentialHeaders } from '../../api/token.ts';
 
 export type {
   Action,
@@ -40,11 +40,7 @@ export async function perform(action: Action): Promise<ActionResult> {
 }
 
 async function call<Result>(path: string, init: RequestInit): Promise<Result> {
-  const token = storedToken();
-  const headers = {
-    'content-type': 'application/json',
-    ...(token !== undefined && { authorization: `Bearer ${token}` }),
-  };
+  const headers = { 'content-type': 'application/json', ...credentialHeaders() };
   const response = await fetch(`/playground/${path}`, { ...init, headers }).catch((cause: unknown) => {
     throw new Error('The kindred dev process is not responding', { cause });
   });

@@ -18,6 +18,7 @@ import type { DevCluster } from '../dev-cluster.ts';
 import type { NetworkCuts } from '../network-cuts.ts';
 import { HOST } from '../node-flags.ts';
 import { portsOf } from '../port-plan.ts';
+import { sessionHeader } from './browser-sessions.ts';
 import { endBrokenResponse, FrameCounter, sendNotApplied, sendUnknownOutcome } from './proxy-failure.ts';
 
 /** The request header that chooses a node. The response has the same header, with the node that served the request. */
@@ -36,6 +37,7 @@ const unforwarded = [
   'upgrade',
   'sec-fetch-site',
   nodeHeader,
+  sessionHeader,
 ];
 
 export interface ProxyParts {

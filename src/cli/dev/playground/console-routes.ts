@@ -2,6 +2,7 @@
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Config } from '../../../config/config.ts';
+import { slotOf } from '../../../env/connection-slots.ts';
 import { BrowserGuard } from '../../../http-api/browser-guard.ts';
 import { ConsoleFiles, isConsoleUrl } from '../../../http-api/console-files.ts';
 import { Rejection, sendProblem } from '../../../http-api/problem.ts';
@@ -14,6 +15,7 @@ import { type ProxyParts, proxyRequest } from './api-proxy.ts';
 import type { BrowserSessions } from './browser-sessions.ts';
 import { serveControl } from './control-api.ts';
 import type { Playground } from './playground.ts';
+import { sendFailure } from './proxy-failure.ts';
 
 export interface RouteParts extends Pick<ProxyParts, 'cluster' | 'cuts' | 'portBase'> {
   readonly playground: Playground;
@@ -52,12 +54,15 @@ export async function consoleRoutes(
       const problem = `this port serves only the console. To call the API from another origin, use a node's HTTP port, such as ${portsOf('n1', portBase).http}, and add the origin to http.allowed_origins`;
       return sendProblem(response, new Rejection(403, problem, 'Origin'));
     }
-    if (sessions?.admit(request, response) === false) {
+    if (sessions?.signIn(request, response) === true) return;
+    // The console's files are public, because a browser can't add the session header when it loads a page.
+    if (!isConsoleUrl(path) && sessions?.isSignedIn(request) === false) {
       const problem =
         'this cluster uses TLS. To sign in, open the latest console link that kindred dev has printed. Each link works only once';
-      return sendProblem(response, new Rejection(403, problem));
+      return sendFailure(response, new Rejection(403, problem));
     }
     if (isPage) return files.serve(request, response);
+    slotOf(request.socket)?.authenticate();
     // A page from an earlier run keeps polling while the cluster starts.
     await parts.ready;
     if (path.startsWith('/playground/')) return await serveControl({ playground, admins }, path, response);

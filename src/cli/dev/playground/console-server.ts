@@ -3,6 +3,9 @@
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { ConnectionSlots } from '../../../env/connection-slots.ts';
+import { descriptorLimit } from '../../../env/descriptor-limit.ts';
+import { systemEnv } from '../../../env/system-env.ts';
 import { HOST } from '../node-flags.ts';
 import { consolePortOf } from '../port-plan.ts';
 import { BrowserSessions } from './browser-sessions.ts';
@@ -13,19 +16,21 @@ export interface ConsoleServer {
   close(): void;
 }
 
-const connectionsMax = 256;
+/** A proxied request uses two descriptors, so the console uses at most half of the process's limit. */
+const connectionsMax = (): number => Math.min(256, descriptorLimit() / 4);
 
 export async function startConsoleServer(
   parts: RouteParts,
   say: (text: string) => void,
 ): Promise<ConsoleServer> {
   const server = createServer({ maxHeaderSize: 32 * 1024, headersTimeout: 10_000, requestTimeout: 60_000 });
-  server.maxConnections = connectionsMax;
+  const slots = new ConnectionSlots({ timers: systemEnv().timers, connectionsMax });
+  server.on('connection', (socket) => slots.admit(socket));
   const port = await listen(server, consolePortOf(parts.portBase));
   const origin = `http://${HOST}:${port}`;
   const sessions =
     parts.certificates &&
-    new BrowserSessions(port, (next) =>
+    new BrowserSessions((next) =>
       say(`a browser has signed in to the console. To sign in another, open: ${origin}${next}`),
     );
   let routes: Promise<Routes> | undefined;

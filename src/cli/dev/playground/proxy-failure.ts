@@ -19,7 +19,7 @@ export function sendUnknownOutcome(response: ServerResponse, problem: string): v
   sendFailure(response, new RpcError(status.ABORTED, `${problem}; the request may have been applied`));
 }
 
-function sendFailure(response: ServerResponse, error: RpcError): void {
+export function sendFailure(response: ServerResponse, error: RpcError): void {
   const request = response.req;
   if (!request.complete) response.setHeader('connection', 'close');
   const protocol = request.url?.startsWith('/kindred.') === true ? protocolOf(request) : undefined;
