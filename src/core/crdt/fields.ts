@@ -97,13 +97,25 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   const { path, type: name } = change;
   const type = typeOf(change);
   const target: Field = { path, type: name, dots: noDots, state: type.empty };
-  return mergeSorted(fields, [target], compareFields, (field, added) => {
-    if (added === undefined) return field;
-    const before = field ?? added;
-    // A counter that was removed on another replica may still have its old rows after a merge, so clear them before reusing it.
-    const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
-    return { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
-  });
+  const at = positionOf(fields, target);
+  const found = fields[at];
+  const before = found !== undefined && isSameField(found, target) ? found : target;
+  // A counter that was removed on another replica may still have its old rows after a merge, so clear them before reusing it.
+  const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
+  const changed = { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
+  return fields.toSpliced(at, before === found ? 1 : 0, changed);
+}
+
+/** Returns the index at which a field belongs. It uses binary search, because an import changes thousands of fields at once. */
+function positionOf(fields: Fields, target: Field): number {
+  let low = 0;
+  let high = fields.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (compareFields(fields[middle] as Field, target) < 0) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Clears the fields at or below the path. Only changes that the client has seen are removed. */
