@@ -102,3 +102,11 @@ test('an import into a bucket with a local write level works while the other reg
   expect(await importing(cluster, recordOf(7), { bucket: local })).toBe('merged');
   expect(await importing(cluster, recordOf(8))).toMatchObject({ kind: 'not-enough-replicas', required: 4 });
 });
+
+test('accepts a vector clock that merges made too large for a write, but does not enlarge it', async () => {
+  const cluster = new CoordinatedCluster('abc');
+  const record = recordOf(...Array.from({ length: 500 }, (_, index) => index + 2));
+  const limits = { recordBytesMax: 1_000_000 };
+  expect(await importing(cluster, record, limits)).toBe('merged');
+  expect(await importing(cluster, recordOf(900), limits)).toMatchObject({ field: 'clock' });
+});

@@ -13,11 +13,11 @@ import { encodedLength, encodeRecord } from '../core/causality/record-codec.ts';
 import { growsRecord } from '../core/causality/record-growth.ts';
 import { quorumLevelOf } from '../core/coordinator/consistency-level.ts';
 import {
+  grouped,
   invalid,
   OperationError,
   requireLevel,
   tooFewUp,
-  tooLarge,
   unmetLevel,
 } from '../core/coordinator/failure.ts';
 import { WriteCore } from '../core/coordinator/write-core.ts';
@@ -82,6 +82,12 @@ export async function importRecord(
   }
 }
 
+/** Returns the error for a record that is too large to send to another node. */
+export function importTooLarge(field: string, bytes: number, bytesMax: number): OperationError {
+  const problem = `has ${grouped(bytes)} bytes; the limit is ${grouped(bytesMax)} bytes. To import it, raise peers.frame_bytes_max on every node`;
+  return invalid(field, problem, 'too-large');
+}
+
 /** Changes a failure's outcome to unknown, because the record has already been sent to replicas. */
 function inDoubt(error: OperationError): OperationError {
   const { failure } = error;
@@ -114,8 +120,10 @@ function mergeWith(
   const bytes = encodeRecord(decision.record, crc32);
   const before = held === undefined ? 0 : encodedLength(held);
   const exceeded = exceedsBounds(decision.record, bytes.length, before, recordBytesMax);
-  if (exceeded === 'record-too-large') throw tooLarge('record', bytes.length, recordBytesMax);
-  if (exceeded !== undefined) throw invalid('clock', 'has too many entries to fit in a context', 'too-large');
+  if (exceeded === 'record-too-large') throw importTooLarge('record', bytes.length, recordBytesMax);
+  // Merges in the source cluster may have made the clock this long, so reject it only if this merge adds to it.
+  if (exceeded !== undefined && decision.record.clock.length > record.clock.length)
+    throw invalid('clock', 'has too many entries to fit in a context', 'too-large');
   if (!mayGrow && growsRecord(held, decision.record))
     throw new OperationError({ kind: 'bucket-full', bucket: bucket.name });
   return bytes;

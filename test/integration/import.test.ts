@@ -205,6 +205,11 @@ test('accepts a record that is split across messages', async () => {
     [1, []],
   ]);
   expect(await textsOf(to, 'large')).toEqual(['x'.repeat(1_000)]);
-  for (const wrong of [{}, { records: new Array(1_001).fill({}) }, { piece: Uint8Array.of(255) }])
+  for (const wrong of [
+    {},
+    { records: new Array(1_001).fill({}) },
+    { piece: Uint8Array.of(255) },
+    { piece: bytes, continues: true },
+  ])
     await expect(respondsTo(to, wrong)).rejects.toMatchObject({ code: 3 });
 });

@@ -17,7 +17,6 @@ import { replicaId } from '../../src/core/identity.ts';
 import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import type { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
-import { requestLimits } from '../support/grpc/request-limits.ts';
 import { anyHistory } from '../support/record-history.ts';
 
 /** Returns the record that a quorum of the target cluster holds after an import. */
@@ -26,7 +25,7 @@ type ImportRule = (held: VersionedRecord | undefined, record: ExportedRecord) =>
 const recordKey = recordKeyOf('carts', Uint8Array.of(1));
 
 const real: ImportRule = (held, exported) => {
-  const decision = mergeImported(held, recordOfExport(exported, requestLimits), 'siblings');
+  const decision = mergeImported(held, recordOfExport(exported), 'siblings');
   if (decision.kind === 'differs') throw new Error('assertion failed: the export was not modified');
   return decision.kind === 'merge' ? decision.record : held;
 };

@@ -12,7 +12,6 @@ import { recordKeyOf } from '../../src/core/layout/record-key.ts';
 import { ExportedRecord } from '../../src/gen/kindred/v1/export.ts';
 import { Value } from '../../src/gen/kindred/v1/types.ts';
 import { anyCrdtHistory } from '../support/crdt-history.ts';
-import { requestLimits } from '../support/grpc/request-limits.ts';
 import { anyHistory } from '../support/record-history.ts';
 
 const recordKey = recordKeyOf('carts', Uint8Array.of(0, 255));
@@ -32,7 +31,7 @@ function stored(record: VersionedRecord): VersionedRecord {
 function expectSame(record: VersionedRecord): void {
   const exported = ExportedRecord.decode(ExportedRecord.encode(exportedRecord(recordKey, record)).finish());
   expect(exported.key).toMatchObject({ bucket: 'carts' });
-  const imported = recordOfExport(exported, requestLimits);
+  const imported = recordOfExport(exported);
   expect(encodeRecord(imported, crc32)).toEqual(encodeRecord(record, crc32));
 }
 

@@ -15,7 +15,6 @@ import type {
   ImportResponse,
 } from '../../src/gen/kindred/v1/export.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { requestLimits } from '../support/grpc/request-limits.ts';
 import type { CallOptions, CallResult } from './client-transport.ts';
 
 export interface ExportingTransport {
@@ -107,8 +106,7 @@ export class Exporter {
       const timeoutMs = random.pick([300, 2_000, 6_000]);
       const range = { bucket, prefix: noBytes, start: noBytes, end: noBytes };
       await random.pick(transports).export({ range, resumeToken }, { timeoutMs }, (message) => {
-        for (const record of message.records)
-          found.set(nameOf(record), recordOfExport(record, requestLimits));
+        for (const record of message.records) found.set(nameOf(record), recordOfExport(record));
         ({ resumeToken, done: isDone } = message);
       });
       if (!isDone) await this.#pause();

@@ -18,6 +18,7 @@ import {
   OperationRun,
   type OperationTable,
 } from './operation.ts';
+import { forTransfer, transferId } from './stored-limits.ts';
 
 type ForwardedOperation = NonNullable<Operation['op']>;
 export type ForwardedName = ForwardedOperation['$case'];
@@ -40,7 +41,8 @@ export class ForwardedOperations {
     }
     // The compiler can't tell that the operation matches the request type.
     const operation = this.#operations[op.$case] as ClientOperation<ForwardedName>;
-    const run = new OperationRun(operation, op.value, how, this.#node);
+    const node = id === transferId && how.caller.kind === 'node' ? forTransfer(this.#node) : this.#node;
+    const run = new OperationRun(operation, op.value, how, node);
     try {
       run.checkRights();
       if (run.needsGroups) await run.openGroups();

@@ -50,6 +50,7 @@ import { movedBytes } from '../admin/moved-bytes.ts';
 import { type NamedKey, namedKey } from './named-key.ts';
 import { type EndedOperation, endOperationSpan } from './operation-span.ts';
 import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from './request-options.ts';
+import { storedLimits, transferId } from './stored-limits.ts';
 
 type Methods = KeyValueServiceDefinition['methods'];
 
@@ -131,6 +132,8 @@ export interface OperationDependencies {
   readonly keyOperations: KeyOperations;
   readonly buckets: ReadonlyMap<string, Bucket>;
   readonly limits: Pick<LimitConfig, 'keyBytesMax' | 'metadataBytesMax' | 'recordBytesMax'>;
+  /** Set by `forTransfer`. */
+  readonly isTransfer?: boolean;
   readonly tokens: ContextTokens;
   /** Returns the current map version, for error details. */
   readonly layoutVersion: () => number;
@@ -264,7 +267,8 @@ export class OperationRun<Name extends OperationName> {
   key(key: Key | undefined): NamedKey {
     const named = namedKey(key, this.node.buckets, this.node.limits);
     this.#key = named;
-    return named;
+    if (this.node.isTransfer !== true) return named;
+    return { ...named, bucket: { ...named.bucket, valueBytesMax: storedLimits.valueBytesMax } };
   }
 
   read({ bucket, recordKey }: NamedKey, options: ReadOptions | undefined): ReadOperation {
@@ -341,10 +345,8 @@ export class OperationRun<Name extends OperationName> {
     const { name, kind } = this.#operation;
     const { options } = this.#request as { readonly options?: WriteOptions | undefined };
     const isFlagged = this.how.isRetry && kind === 'write' && options !== undefined;
-    return encodeOperation(
-      name,
-      isFlagged ? { ...this.#request, options: { ...options, retry: true } } : this.#request,
-    );
+    const request = isFlagged ? { ...this.#request, options: { ...options, retry: true } } : this.#request;
+    return encodeOperation(name, request, this.node.isTransfer === true ? transferId : 0);
   }
 
   /** Decodes the response to a forwarded request. Throws StatusError if the request failed on the other node. */
@@ -425,9 +427,13 @@ export class OperationRun<Name extends OperationName> {
 }
 
 /** Encodes a request as `kindred.v1.Operation`, for forwarding to another node. */
-export function encodeOperation<Name extends OperationName>(name: Name, value: RequestOf<Name>): Uint8Array {
+export function encodeOperation<Name extends OperationName>(
+  name: Name,
+  value: RequestOf<Name>,
+  id = 0,
+): Uint8Array {
   const op = { $case: name, value } as Operation['op'];
-  return encodeMessage(Operation, { id: 0, op, timeout: undefined });
+  return encodeMessage(Operation, { id, op, timeout: undefined });
 }
 
 /** Decodes the `kindred.v1.OperationResult` of a forwarded request. Throws StatusError if the request failed. */

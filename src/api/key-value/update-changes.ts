@@ -14,7 +14,7 @@ import type {
 } from '../../gen/kindred/v1/kv.ts';
 import { checkValue, encodeValue } from './stored-value.ts';
 
-const changesMax = 100;
+const clientChangesMax = 100;
 const namesMax = 8;
 const nameBytesMax = 255;
 const memberBytesMax = 1024;
@@ -33,9 +33,9 @@ export function changesOf(
 export function linearizableChangesOf(
   changes: readonly WireChange[],
   bucket: Pick<Bucket, 'valueBytesMax'>,
-  limits: Pick<LimitConfig, 'metadataBytesMax'>,
+  limits: Pick<LimitConfig, 'metadataBytesMax'> & { readonly changesMax?: number },
 ): readonly ContentChange[] {
-  checkCount(changes);
+  checkCount(changes, limits.changesMax);
   return changes.map(({ path, change }, index) => {
     const field = `changes[${index}]`;
     if (change?.$case !== 'runningTotal') return changeOf({ path, change }, field, bucket, limits);
@@ -43,7 +43,7 @@ export function linearizableChangesOf(
   });
 }
 
-function checkCount(changes: readonly WireChange[]): void {
+function checkCount(changes: readonly WireChange[], changesMax = clientChangesMax): void {
   if (changes.length === 0) throw invalid('changes', `must not be empty; provide 1 to ${changesMax} changes`);
   if (changes.length > changesMax) throw tooLarge('changes', changes.length, changesMax, 'items');
 }

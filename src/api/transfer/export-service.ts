@@ -19,6 +19,7 @@ import { get } from '../key-value/get.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { versionMessage } from '../key-value/read-response.ts';
+import { forTransfer } from '../key-value/stored-limits.ts';
 import { namedRange } from '../scan/named-range.ts';
 import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/scan-stream.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';
@@ -135,5 +136,5 @@ async function readRecord(
     return record && exportedRecord(recordKey, record);
   }
   const request = { key: splitRecordKey(recordKey), options: undefined };
-  return exportedValue(recordKey, await execute(get, request, fromThisNode(deadlineMs), node));
+  return exportedValue(recordKey, await execute(get, request, fromThisNode(deadlineMs), forTransfer(node)));
 }

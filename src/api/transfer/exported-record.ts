@@ -1,7 +1,6 @@
 /** Converts between stored records, including their replication metadata, and `ExportedRecord` messages. */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { LimitConfig } from '../../config/config.ts';
 import { ByteMeter, ByteReader, ByteWriter, MalformedError } from '../../core/binary.ts';
 import { covers, type Dot, emptyClock, type VectorClock } from '../../core/causality/clocks.ts';
 import { withoutClosed } from '../../core/causality/closed-epochs.ts';
@@ -25,11 +24,11 @@ import { Value, type VectorClock as WireClock, Version as WireVersion } from '..
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { changesTo, mergedVersion } from '../key-value/merged-value.ts';
 import { requestIdOf } from '../key-value/request-options.ts';
+import { storedLimits } from '../key-value/stored-limits.ts';
 import { checkValue, encodeValue } from '../key-value/stored-value.ts';
 import { changesOf } from '../key-value/update-changes.ts';
+import { isSameValue, withOwnFields } from './own-fields.ts';
 
-/** The highest value size limit that a bucket can have. The current limit isn't used, because older values may exceed it. */
-const valueBytesMax = 1024 * 1024;
 const noBytes = new Uint8Array(0);
 
 export function exportedRecord(recordKey: Uint8Array, record: VersionedRecord): ExportedRecord {
@@ -75,44 +74,36 @@ export function exportedValue(
 ): ExportedRecord | undefined {
   const dot = dotOfRevision(revision ?? 0);
   if (shown === undefined || dot === undefined) return undefined;
-  const version = { ...shown, dot, clock: { entries: [] } };
+  const version = { ...withAllFields(shown), dot, clock: { entries: [] } };
   const versions = [{ version, requestId: noBytes, mergeState: noBytes }];
   return { key: splitRecordKey(recordKey), clock: { entries: [dot] }, versions };
 }
 
 /** Converts an imported message to a record. Throws an OperationError that names the invalid field. */
-export function recordOfExport(
-  { clock: wireClock, versions: exported }: ExportedRecord,
-  limits: Pick<LimitConfig, 'metadataBytesMax'>,
-): VersionedRecord {
+export function recordOfExport({ clock: wireClock, versions: exported }: ExportedRecord): VersionedRecord {
   const clock = clockOf(wireClock);
   const versions: Version[] = [];
   let state: TypedState | undefined;
   for (const [index, { version, requestId, mergeState }] of exported.entries()) {
     const field = `versions[${index}]`;
     const isMerged = mergeState.length > 0 || version?.body?.$case === 'merged';
-    if (!isMerged) versions.push(versionOf(version, requestId, field, limits));
+    if (!isMerged) versions.push(versionOf(version, requestId, field));
     else if (index !== exported.length - 1)
       throw invalid(field, 'is a CRDT value, so it must be the last version');
     else if (mergeState.length > 0) state = stateOf(mergeState, clock, version, field);
-    else state = stateOfValue(version as WireVersion, clock, `${field}.version`, limits);
+    else state = stateOfValue(version as WireVersion, clock, `${field}.version`);
   }
   const wrong = recordProblem({ clock, versions });
   if (wrong !== undefined) throw invalid(wrong.field, wrong.problem);
   return withState({ clock, versions: withoutClosed(versions, clock) }, state);
 }
 
-function versionOf(
-  version: WireVersion | undefined,
-  requestId: Uint8Array,
-  field: string,
-  limits: Pick<LimitConfig, 'metadataBytesMax'>,
-): Version {
+function versionOf(version: WireVersion | undefined, requestId: Uint8Array, field: string): Version {
   const at = `${field}.version`;
   const { body, dot, clock, writtenAt, expireTime } = version ?? WireVersion.create();
   if (body === undefined || body.$case === 'merged') throw invalid(at, 'must contain a value or a deletion');
   if (dot === undefined) throw invalid(`${at}.dot`, 'is required to identify the write');
-  if (body.$case === 'value') checkValue(body.value, valueBytesMax, limits, `${at}.value`);
+  if (body.$case === 'value') checkValue(body.value, storedLimits.valueBytesMax, storedLimits, `${at}.value`);
   return {
     dot: dotOf(dot),
     clock: clockOf(clock),
@@ -138,9 +129,7 @@ function stateOf(
     if (!(error instanceof MalformedError)) throw error;
     throw invalid(`${field}.merge_state`, `is corrupt: ${error.message}`);
   }
-  const isShown =
-    shown === undefined ||
-    isDeepStrictEqual(WireVersion.toJSON(shown), WireVersion.toJSON(mergedVersion(state, false)));
+  const isShown = shown === undefined || isSameVersion(shown, mergedVersion(state, false));
   if (isShown) return state;
   const problem =
     'was edited after the export and does not match merge_state; use Update to change a CRDT value';
@@ -152,7 +141,6 @@ function stateOfValue(
   { body, dot, writtenAt, expireTime }: WireVersion,
   clock: VectorClock,
   field: string,
-  limits: Pick<LimitConfig, 'metadataBytesMax'>,
 ): TypedState {
   if (body?.$case !== 'merged' || dot === undefined || !covers(clock, dotOf(dot)))
     throw invalid(
@@ -161,7 +149,9 @@ function stateOfValue(
     );
   const writtenMicros = writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${field}.written_at`);
   const update: Update = {
-    changes: changesTo(body.value).flatMap((change) => changesOf([change], { valueBytesMax }, limits)),
+    changes: changesTo(withOwnFields(body.value)).flatMap((change) =>
+      changesOf([change], storedLimits, storedLimits),
+    ),
     expiresAt: expireTime === undefined ? undefined : microsOfTimestamp(expireTime, `${field}.expire_time`),
     setsExpiry: true,
     requestId: undefined,
@@ -169,6 +159,19 @@ function stateOfValue(
   };
   const write = { dot: dotOf(dot), writtenAt: writtenMicros, hasSeen: () => true };
   return updateState(undefined, update, write, writtenMicros);
+}
+
+function isSameVersion(a: WireVersion, b: WireVersion): boolean {
+  if (a.body?.$case !== 'merged' || b.body?.$case !== 'merged') return false;
+  const [restA, restB] = [a, b].map((version) => WireVersion.toJSON({ ...version, body: undefined }));
+  return isDeepStrictEqual(restA, restB) && isSameValue(a.body.value, b.body.value);
+}
+
+function withAllFields(version: WireVersion): WireVersion {
+  const { body } = version;
+  return body?.$case === 'merged'
+    ? { ...version, body: { ...body, value: withOwnFields(body.value) } }
+    : version;
 }
 
 function clockOf(clock: WireClock | undefined): VectorClock {

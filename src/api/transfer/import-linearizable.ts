@@ -3,14 +3,13 @@
  * writes. The import therefore writes the value as a client would, and only if the key has no value.
  */
 
-import { isDeepStrictEqual } from 'node:util';
 import { equalBytes } from '../../core/bytes.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { type Change, PutRequest, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
-import { ErrorReason, MergedValue, Value } from '../../gen/kindred/v1/types.ts';
+import { ErrorReason, type MergedValue, Value } from '../../gen/kindred/v1/types.ts';
 import { durationOfMs, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { StatusError } from '../../grpc-server/status.ts';
 import { get } from '../key-value/get.ts';
@@ -21,6 +20,7 @@ import { ttlMicrosMax } from '../key-value/request-options.ts';
 import { encodeValue } from '../key-value/stored-value.ts';
 import { touch } from '../key-value/touch.ts';
 import { update } from '../key-value/update.ts';
+import { isSameValue } from './own-fields.ts';
 
 export interface LinearizableImport {
   readonly bucket: Bucket;
@@ -32,9 +32,6 @@ export interface LinearizableImport {
 
 /** `kept` means that the key already has a different value. */
 export type LinearizableImportResult = 'merged' | 'contained' | 'kept';
-
-/** The maximum number of changes in one update. */
-const fieldsMax = 100;
 
 /** Rejects with OperationError or StatusError. */
 export async function importLinearizable(asked: LinearizableImport): Promise<LinearizableImportResult> {
@@ -54,11 +51,6 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
   const changes = value === undefined ? [] : changesTo(value);
   // The value is deleted or expired.
   if (state === undefined || value === undefined || changes.length === 0) return 'contained';
-  if (changes.length > fieldsMax)
-    throw invalid(
-      'versions',
-      `has ${changes.length} fields; an import into a linearizable bucket is limited to ${fieldsMax} per key`,
-    );
   return await updateValue(asked, value, changes, state.expiry.expiresAt, nowMicros);
 }
 
@@ -98,9 +90,7 @@ async function updateValue(
   const held = await execute(get, { key, options: undefined }, how, node);
   if (held.versions.length > 0) {
     const body = held.versions[0]?.body;
-    const isSame =
-      body?.$case === 'merged' &&
-      isDeepStrictEqual(MergedValue.toJSON(body.value), MergedValue.toJSON(value));
+    const isSame = body?.$case === 'merged' && isSameValue(body.value, value);
     return isSame ? 'contained' : 'kept';
   }
   // An update without a TTL would get the bucket's default. For a value that never expires, write the maximum TTL instead and

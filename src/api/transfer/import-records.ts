@@ -4,7 +4,7 @@
  */
 
 import type { Coordinator } from '../../coordinator/coordinator.ts';
-import type { ImportResult } from '../../coordinator/record-import.ts';
+import { type ImportResult, importTooLarge } from '../../coordinator/record-import.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
 import type { Verb } from '../../core/access/permission.ts';
 import { hasClosed } from '../../core/causality/closed-epochs.ts';
@@ -25,6 +25,7 @@ import { type Attempt, itemStatusOf, itemStatusOfError, reasonText } from '../..
 import { codeText } from '../../grpc-server/status-code.ts';
 import { namedKey } from '../key-value/named-key.ts';
 import type { OperationDependencies } from '../key-value/operation.ts';
+import { forTransfer, storedLimits } from '../key-value/stored-limits.ts';
 import type { RevisionAdvance } from '../linearizable/revision-advance.ts';
 import { recordOfExport } from './exported-record.ts';
 import { importLinearizable } from './import-linearizable.ts';
@@ -33,13 +34,17 @@ export interface ImportDependencies extends OperationDependencies {
   readonly admission: Admission;
   readonly revisions: Pick<RevisionAdvance, 'pass'>;
   readonly coordinator: Pick<Coordinator, 'import'>;
+  /** Returns the maximum size of a call to another node. */
+  readonly peerMessageBytesMax: () => number;
 }
 
 type Call = DuplexCall<ImportRequest, ImportResponse>;
 
 const recordsMax = 1_000;
-/** After concurrent writes are merged, a record can be this many times as large as the size limit for client writes. */
-const mergedMax = 4;
+/** An exported record can be this many times as large as a stored one, because a CRDT is exported as both value and state. */
+const exportedGrowth = 2;
+/** The room for the key and the other fields in a call that carries a record. */
+const callOverheadBytes = 4 * 1024;
 const messageBytesMax = 4 * 1024 * 1024;
 const concurrency = 64;
 /**
@@ -102,10 +107,16 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     }
     if (length > 0)
       return invalid('records', 'must be empty until the last piece of the current record has been sent');
+    // The record's bucket isn't known until the last piece, so buffer pieces only for a caller that may import somewhere.
+    const { rights } = this.#call;
+    const rejection =
+      rights?.grants().some((grant) => grant.verbs.includes('operate')) === false
+        ? rejectionOf(rights, '*')
+        : undefined;
+    if (rejection !== undefined) return new OperationError(rejection);
     this.#pieceBytes += piece.length;
-    const { recordBytesMax } = this.#deps.limits;
-    const bytesMax = mergedMax * recordBytesMax;
-    if (this.#pieceBytes > bytesMax) return tooLarge('piece', this.#pieceBytes, bytesMax);
+    const bytesMax = exportedGrowth * this.#recordBytesMax;
+    if (this.#pieceBytes > bytesMax) return importTooLarge('piece', this.#pieceBytes, bytesMax);
     // Copy the bytes, because they are a view into the whole frame.
     this.#pieces.push(new Uint8Array(piece));
     if (continues) return [];
@@ -115,6 +126,11 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     } catch {
       return invalid('piece', 'the pieces do not form a valid ExportedRecord');
     }
+  }
+
+  /** Merges can grow a record beyond the limit for writes, so an import accepts any record that nodes can send to each other. */
+  get #recordBytesMax(): number {
+    return this.#deps.peerMessageBytesMax() - callOverheadBytes;
   }
 
   halfClosed(): void {
@@ -145,7 +161,9 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     }
     const message = this.#messages[0];
     if (message === undefined) {
-      if (this.#isHalfClosed) {
+      if (this.#isHalfClosed && this.#pieces.length > 0)
+        this.#fail(invalid('piece', 'the stream ended before the last piece of a record').failure);
+      else if (this.#isHalfClosed) {
         this.#end('done');
         this.#call.end();
       } else this.#call.resume();
@@ -208,23 +226,23 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
   }
 
   async #merge(message: ExportedRecord, bucketName: string, nowMs: number): Promise<ImportResult | 'kept'> {
-    const { buckets, limits, coordinator, dataTypes, groups, storedBytes } = this.#deps;
+    const { buckets, coordinator, dataTypes, groups, storedBytes } = this.#deps;
     const { rights } = this.#call;
     const rejection = rejectionOf(rights, bucketName) ?? rights?.begin(bucketName);
     if (rejection !== undefined) throw new OperationError(rejection);
-    const { bucket, recordKey } = namedKey(message.key, buckets, limits);
-    const record = recordOfExport(message, limits);
+    const { bucket, recordKey } = namedKey(message.key, buckets, storedLimits);
+    const record = recordOfExport(message);
     const deadlineMs = nowMs + workMs(Number.POSITIVE_INFINITY, this.#options);
     if (rights?.isCounted === true) rights.moved(bucketName, recordKey.length + bytesOf(record.versions));
     if (bucket.conflictPolicy === 'linearizable') {
       await this.#deps.revisions.pass(revisionOfContext({ clock: record.clock, dots: [], writtenAt: 0 }));
-      return await importLinearizable({ bucket, recordKey, record, deadlineMs, node: this.#deps });
+      const node = forTransfer(this.#deps);
+      return await importLinearizable({ bucket, recordKey, record, deadlineMs, node });
     }
     // Members on an earlier release can't read CRDTs or compacted vector clocks.
     if (record.state !== undefined || hasClosed(record.clock)) await dataTypes.open(deadlineMs);
     if ((message.key?.group?.length ?? 0) > 0) await groups.open(deadlineMs);
-    // Merging concurrent writes can grow a record to this size.
-    const recordBytesMax = bucket.replication * limits.recordBytesMax;
+    const recordBytesMax = this.#recordBytesMax;
     const mayGrow = !storedBytes.isFull(bucket.name);
     return await coordinator.import({ bucket, recordKey, record, deadlineMs, recordBytesMax, mayGrow });
   }

@@ -6,8 +6,8 @@ import { createGunzip } from 'node:zlib';
 import { encodingOf } from '../../config/text-encoding.ts';
 import { UsageError } from '../output/terminal.ts';
 
-/** The maximum line length. It is enough for the largest possible record (4 * 8 MiB), even after base64 encoding. */
-const lineBytesMax = 128 * 1024 * 1024;
+/** The maximum line length. It is enough for the largest possible record (256 MiB), even after base64 encoding. */
+const lineBytesMax = 384 * 1024 * 1024;
 const lineFeed = 10;
 const carriageReturn = 13;
 /** The number of bytes needed to detect the encoding. */

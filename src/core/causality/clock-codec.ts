@@ -20,7 +20,7 @@ import { lastEpoch } from './closed-epochs.ts';
 /** Decoders reject larger counters, so that `counter + 1` is always an exact integer. */
 export const counterMax: number = 2 ** 52;
 /** A sanity limit for the decoder. No record within the size limit can have this many actors. */
-const actorsMax = 100_000;
+export const actorsMax = 100_000;
 const twoTo32 = 2 ** 32;
 const flagShift = 30;
 

@@ -1,5 +1,6 @@
 /** Validates an imported record. Decoding makes the same checks, but these messages are written for the user. */
 
+import { actorsMax } from '../causality/clock-codec.ts';
 import {
   compareActors,
   compareDots,
@@ -29,6 +30,7 @@ export function recordProblem({
       field: 'clock',
       problem: 'must not be empty, because overwritten values could reappear without it',
     };
+  if (clock.length > actorsMax) return { field: 'clock', problem: 'has too many entries to be stored' };
   const wrong = clockProblem(clock, 'clock');
   if (wrong !== undefined) return wrong;
   for (let index = 0; index < versions.length; index++) {

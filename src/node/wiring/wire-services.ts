@@ -11,6 +11,7 @@ import { exportService } from '../../api/transfer/export-service.ts';
 import type { Config } from '../../config/config.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Service } from '../../grpc-server/service.ts';
+import { linkLimits } from '../../peer-link/link-limits.ts';
 import { addressesOfNode, viewOfNode } from '../node-view.ts';
 import { regionStatusOf } from '../region-status.ts';
 import type { NodeParts } from './wiring.ts';
@@ -77,7 +78,16 @@ export function wireServices(
         throttle: background.throttle('comparison'),
       },
     }),
-    exportService({ ...keyValue.node, admission: parts.admission, coordinator, revisions }, config.timeouts),
+    exportService(
+      {
+        ...keyValue.node,
+        admission: parts.admission,
+        coordinator,
+        revisions,
+        peerMessageBytesMax: () => linkLimits(config, layout.map).messageBytesMax,
+      },
+      config.timeouts,
+    ),
   ];
   return services.map((service) => audited(service, parts.access.audit));
 }
