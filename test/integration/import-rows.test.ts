@@ -96,6 +96,18 @@ test('a plain export can be imported again, and reports the keys that it omits',
   expect(await exported('table --format jsonl')).toEqual(withoutGroup);
 });
 
+test('a CSV export escapes formulas unless it is raw', async () => {
+  const raw = 'key,value\n=a,@b\n';
+  await run('import', raw);
+  expect(await run('export --prefix = --format csv')).toMatchObject({
+    code: 0,
+    out: "key,value\n'=a,'@b,kindred:escaped\n",
+    err: expect.stringContaining('--raw'),
+  });
+  expect((await run('export --prefix = --format csv --raw')).out).toBe(raw);
+  expect((await run('export --format jsonl --raw')).code).toBe(2);
+});
+
 test('when a node stops during an import, the next endpoint takes over and no siblings remain', async () => {
   const victim = cluster.nodes[2] as LocalNode;
   const rows = Array.from({ length: 300 }, (_, n) => `k${n},${n}`);

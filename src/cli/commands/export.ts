@@ -11,12 +11,11 @@ import { resumedScan } from '../client/resumed-stream.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
 import { exportRange } from '../export/export-stream.ts';
 import {
-  type Loss,
-  type Omission,
   PLAIN_WARNINGS,
   type PlainOptions,
   plainHeader,
   plainLine,
+  type Warning,
 } from '../export/plain-lines.ts';
 import { fileOutput, standardOutput } from '../export/record-file.ts';
 import { recordLine } from '../export/record-json.ts';
@@ -30,6 +29,7 @@ interface ExportFlags extends ConnectionFlags {
   readonly bucket?: string;
   readonly format: 'records' | PlainOptions['format'];
   readonly base64?: boolean;
+  readonly raw?: boolean;
   readonly onConflict?: 'latest';
   readonly local?: boolean;
   readonly output?: string;
@@ -47,8 +47,8 @@ interface ExportState extends RecordSum {
   readonly token: string;
   /** The options of a plain (JSON Lines or CSV) export. A resumed export must use the same options. */
   readonly options?: readonly string[];
-  /** For a plain export, how many keys were omitted or lost information, by reason. */
-  readonly warnings?: Readonly<Partial<Record<Omission | Loss, number>>>;
+  /** For a plain export, how many keys were omitted or changed, by reason. */
+  readonly warnings?: Readonly<Partial<Record<Warning, number>>>;
 }
 
 /** A batch of output lines, and the state of the export once those lines have been written. */
@@ -81,6 +81,7 @@ export function addExportCommand(program: Command, context: CommandContext): voi
         .default('records'),
     )
     .option('--base64', 'with JSON Lines or CSV, write all keys and values as base64')
+    .option('--raw', 'with CSV, do not escape text that a spreadsheet would run as a formula')
     .addOption(
       new Option(
         '--on-conflict <choice>',
@@ -108,7 +109,7 @@ function bucketOf(argument: string | undefined, { bucket }: ExportFlags): string
 function plainArguments(flags: ExportFlags): readonly string[] {
   return [
     ...(flags.format === 'records' ? [] : ['--format', flags.format]),
-    ...optionWords(flags, 'base64', 'onConflict'),
+    ...optionWords(flags, 'base64', 'raw', 'onConflict'),
   ];
 }
 
@@ -118,7 +119,9 @@ async function runExport(run: CommandRun<ExportFlags>, argument: string | undefi
   const { output, json, format, prefix = '' } = flags;
   if (json === true && output === undefined)
     throw new UsageError('--json requires --output, because the export itself goes to standard output');
-  const plain = format === 'records' ? undefined : { format, base64: flags.base64 === true };
+  if (flags.raw === true && format !== 'csv') throw new UsageError('--raw requires --format csv');
+  const plain =
+    format === 'records' ? undefined : { format, base64: flags.base64 === true, raw: flags.raw === true };
   const options = plainArguments(flags);
   if (plain === undefined && options.length > 0)
     throw new UsageError(`${options[0]} requires --format jsonl or --format csv`);
@@ -197,8 +200,8 @@ async function* plainParts(
     const lines: string[] = [];
     for (const row of rows) {
       const line = plainLine(row, options);
-      const reason = line.kind === 'line' ? line.loss : line.why;
-      if (reason !== undefined) warnings[reason] = (warnings[reason] ?? 0) + 1;
+      for (const reason of line.kind === 'line' ? line.warnings : [line.why])
+        warnings[reason] = (warnings[reason] ?? 0) + 1;
       if (line.kind === 'line') lines.push(line.text);
       else if ((warnings[line.why] as number) <= omissionsShown)
         run.note(`skipped ${line.key} (${line.why})`);
@@ -238,7 +241,7 @@ function reportEnd(run: CommandRun<ExportFlags>, { records, bucket, bytes, warni
   );
   for (const [reason, count] of Object.entries(warnings ?? {}))
     run.note(
-      `${grouped(count)} ${count === 1 ? 'key was' : 'keys were'} ${PLAIN_WARNINGS[reason as Omission | Loss]}`,
+      `${grouped(count)} ${count === 1 ? 'key was' : 'keys were'} ${PLAIN_WARNINGS[reason as Warning]}`,
     );
   if (format === 'records' && /\.csv(\.gz)?$/i.test(file ?? ''))
     run.note(`${file} holds full records as JSON Lines. To write CSV, add --format csv`);

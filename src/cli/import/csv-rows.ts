@@ -1,6 +1,7 @@
 /** Reads CSV and TSV files from spreadsheets, PowerShell and databases. Uses Papa Parse to split the text into cells. */
 
 import Papa from 'papaparse';
+import { ESCAPE_MARKER, unescapedCell } from '../export/csv-escape.ts';
 import { UsageError } from '../output/terminal.ts';
 import { type Input, lineBreakOf } from './input-text.ts';
 import { type BadRow, type Field, findName, type Note, namesText, type Row, rowLengthMax } from './row.ts';
@@ -145,7 +146,7 @@ export async function* csvRows(
 ): AsyncGenerator<readonly (Row | BadRow)[], void> {
   const { delimiter, first, above } = findLayout(input, options, usual);
   const hasHeader = options.headerLine !== 0;
-  const header = hasHeader ? first.cells : first.cells.map((_, index) => String(index + 1));
+  const header = hasHeader ? first.cells : withoutMarker(first.cells, 2).map((_, index) => String(index + 1));
   const columns = new Columns(header, `${input.name}, line ${first.line}`);
   if (above.length > 0) note(`${input.name}: skipped the text above the header in line ${first.line}`);
   const splitter = new CellSplitter(delimiter, lineBreakOf(input.head), options.hasQuotes);
@@ -158,14 +159,15 @@ export async function* csvRows(
   let last: Cells | undefined;
   const rowOf = (row: Cells): Row | BadRow => {
     last = row;
-    const { line, cells } = row;
-    const problem = hasHeader && isSame(cells, header) ? repeatsHeader : problemOf(row, columns);
+    const { line } = row;
+    let cells = withoutMarker(row.cells, columns.width);
+    const isEscaped = cells !== row.cells;
+    if (hasHeader && !isEscaped && isSame(cells, header))
+      return { line, problem: 'the row repeats the header' };
+    const problem = problemOf(isEscaped ? { ...row, cells } : row, columns);
     if (problem !== undefined) return { line, problem };
-    return new CsvRow(
-      line,
-      isPadded ? cells.map((cell, at) => (at > 0 ? cell.replace(/^ /, '') : cell)) : cells,
-      columns,
-    );
+    if (isPadded) cells = cells.map((cell, at) => (at > 0 ? cell.replace(/^ /, '') : cell));
+    return new CsvRow(line, isEscaped ? cells.map(unescapedCell) : cells, columns);
   };
   const rowsOf = (chunk: string, isLast: boolean): (Row | BadRow)[] =>
     splitter
@@ -186,7 +188,10 @@ export async function* csvRows(
     );
 }
 
-const repeatsHeader = 'the row repeats the header';
+/** Removes the marker of an escaped row, which follows the `width` named columns. Returns `cells` itself if there is no marker. */
+function withoutMarker(cells: string[], width: number): string[] {
+  return cells[width]?.trim() === ESCAPE_MARKER ? cells.toSpliced(width, 1) : cells;
+}
 
 function isSame(cells: readonly string[], header: readonly string[]): boolean {
   // If two files were concatenated, the second file's header may still start with a byte order mark.
@@ -234,6 +239,9 @@ function findLayout({ name, head, isComplete }: Input, options: CsvOptions, usua
     const matching = rows.slice(index).filter(({ cells }) => cells.length === first.cells.length).length;
     return [{ delimiter, first, above: rows.slice(0, index), score: first.cells.length > 1 ? matching : 0 }];
   });
+  // The values in a Kindred export may themselves be tables with another delimiter.
+  const exported = candidates.find(({ delimiter, first }) => delimiter === ',' && first.line === 1);
+  if (exported !== undefined && /^key,value\r?\n/.test(head)) return exported;
   // Commas and semicolons are common inside the cells of a TSV file, so they are considered only if the file has no tabs.
   const tabbed = candidates.find(
     ({ delimiter, score }) => usual === '\t' && delimiter === usual && score > 0,

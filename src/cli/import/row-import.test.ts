@@ -2,7 +2,11 @@
 
 import { Readable } from 'node:stream';
 import { gzipSync } from 'node:zlib';
+import fc from 'fast-check';
+import Papa from 'papaparse';
 import { expect, test } from 'vitest';
+import { ScanRow } from '../../gen/kindred/v1/kv.ts';
+import { plainHeader, plainLine } from '../export/plain-lines.ts';
 import { decodeText } from '../output/bytes-text.ts';
 import type { Format, ReadOptions } from './input-format.ts';
 import { openStream } from './input-text.ts';
@@ -111,6 +115,12 @@ test.each<[string, Options, string[]]>([
   ],
   ['[["a",1],["b",2]]', {}, ['a=1', 'b=2']],
   ['[{"_id":{"$oid":"5f"},"v":1}]', { keyField: '_id.$oid', valueField: 'v' }, ['5f=1']],
+  ['[{"_id":{"$oid":"5f"},"v":1}]', {}, ['5f={"_id":{"$oid":"5f"},"v":1}']],
+  ['[{"_id":{"$numberLong":"7"},"v":1}]', { keyTemplate: 'u:{_id}', valueField: 'v' }, ['u:7=1']],
+  ["key,value\n'=a,''b\n", {}, ["'=a=''b"]],
+  ['\ufeff"key";"value";""\r\n"a";"\'=1";"kindred:escaped"\r\n"b";"\'=1";""\r\n', {}, ['a==1', "b='=1"]],
+  ["a,'=1,kindred:escaped\nb,2\n", { headerLine: 0 }, ['a==1', 'b=2']],
+  ["key,value,note\na,'=1,kindred:escaped\n", { valueField: 'value' }, ["a='=1"]],
 ])('the key and value of %j with %j', async (content, options, entries) => {
   expect(await read(content, options)).toMatchObject({ entries, bad: [] });
 });
@@ -180,13 +190,13 @@ test('bad rows are reported with the line where they start, and the other rows a
     '{"key":"b",',
     '',
     '{"value":1}',
-    '{"key":"c","value":1,"x":2}',
+    '{"key":{"shop":1},"value":1}',
     '7',
   ];
   expect((await read(lines.join('\n'))).bad).toEqual([
     expect.stringContaining('f, line 2: invalid JSON'),
     'f, line 4: the field "key" is missing',
-    expect.stringContaining('f, line 5: the field "x" would be lost'),
+    expect.stringMatching(/^f, line 5: .* --key-field key\.shop$/),
     'f, line 6: expected a JSON object, but found 7',
   ]);
 });
@@ -214,4 +224,71 @@ test.each<[string | Buffer, string]>([
   ['{"Metadata":{},"Keys":{},"NewImage":{}}', 'incremental DynamoDB export'],
 ])('%j is rejected with its cause', async (content, message) => {
   await expect(read(content)).rejects.toThrow(message);
+});
+
+test.each([
+  ['{"id":"a","value":1}', '{"id":"b","value":2,"unit":"kg"}'],
+  ['{"id":"a","value":1,"keyGroup":"g"}', '{"ID":"b"}'],
+  ['["a",1]', '["b",2,3]'],
+])('%s and %s are stored the same way in either order, with a warning', async (a, b) => {
+  const [forward, backward] = [await read(`[${a},${b}]`), await read(`[${b},${a}]`)];
+  expect(forward).toMatchObject({ entries: backward.entries.toReversed(), bad: [] });
+  expect(forward.notes.at(-1)).toContain('--whole-row');
+});
+
+test('a row is rejected if it would have another key as the first row of a file', async () => {
+  expect(await read('[{"id":1},{"id":2,"key":"C major"}]')).toMatchObject({
+    entries: ['1={"id":1}'],
+    bad: [expect.stringContaining('--key-field')],
+  });
+});
+
+function exportedCsv(pairs: readonly (readonly (string | Buffer)[])[], base64 = false): string {
+  const options = { format: 'csv', base64, raw: false } as const;
+  const lines = pairs.map(([key = '', data = '']) => {
+    const body = { $case: 'value', value: { data: Buffer.from(data) } } as const;
+    const line = plainLine(
+      ScanRow.create({ key: { key: Buffer.from(key) }, result: { versions: [{ body }] } }),
+      options,
+    );
+    return line.kind === 'line' ? `${line.text}\n` : '';
+  });
+  return plainHeader(options) + lines.join('');
+}
+
+const cellText = (minLength: number): fc.Arbitrary<string> =>
+  fc.string({
+    unit: fc.constantFrom(...'=+-@＝\'",;\t\r\n a', 'key', 'kindred:escaped'),
+    minLength,
+    maxLength: 6,
+  });
+const cellPairs = fc.array(fc.tuple(cellText(1), cellText(0)), { maxLength: 4 });
+
+test('a CSV export has no formula, whichever delimiter a spreadsheet expects', () => {
+  const property = fc.property(cellPairs, fc.constantFrom(',', ';', '\t'), (pairs, delimiter) => {
+    const { data } = Papa.parse<string[]>(exportedCsv(pairs), { delimiter, newline: '\n' });
+    expect(data.flat().filter((cell) => /^\s*[=+\-@＝]/.test(cell))).toEqual([]);
+  });
+  fc.assert(property, { seed: 1, numRuns: 500 });
+});
+
+test('a CSV export imports as the same bytes', async () => {
+  const property = fc.asyncProperty(cellPairs, async (pairs) => {
+    expect(await read(exportedCsv(pairs), { chunkBytes: 1_000 })).toMatchObject({
+      entries: pairs.map((pair) => pair.join('=')),
+      bad: [],
+    });
+  });
+  await fc.assert(property, {
+    seed: 1,
+    numRuns: 200,
+    examples: [[[['a', 'x\nid;n\n1;2\n3;4\n5;6']]], [[['key', 'value']]], [[[' ', '']]]],
+  });
+});
+
+test('a CSV export escapes base64 too, and leaves harmless rows unchanged', async () => {
+  const text = exportedCsv([['a', Buffer.of(0xf8)]], true);
+  expect(text).toBe("keyBase64,valueBase64\nYQ==,'+A==,kindred:escaped\n");
+  expect((await read(text)).entries).toEqual(['a=0xf8']);
+  expect(exportedCsv([["'a", '-1.5']])).toBe("key,value\n'a,-1.5\n");
 });

@@ -14,7 +14,7 @@ import {
 } from './input-format.ts';
 import type { Input } from './input-text.ts';
 import type { BadRow, Note } from './row.ts';
-import { type Entry, keyText, type MappingOptions, RowMapping } from './row-mapping.ts';
+import { type Entry, keyText, type MappingOptions, RowMapper } from './row-mapping.ts';
 import { SeenKeys } from './seen-keys.ts';
 
 export interface RowTotals {
@@ -54,6 +54,8 @@ export class RowImport {
   readonly #open = new RenewedSet<number>();
   #rows = 0;
   #described = '';
+  /** The values of `isWholeRow` that have occurred in any input. */
+  readonly #forms = new Set<boolean>();
 
   /** For a dry run, `writer` is undefined. */
   constructor(writer: BulkWriter | undefined, options: RowImportOptions) {
@@ -76,7 +78,7 @@ export class RowImport {
         `${input.name} holds the full records of "kindred export". Import it separately, without options for rows`,
       );
     const format = this.#options.format ?? detectFormat(input, read);
-    let mapping: RowMapping | undefined;
+    let mapper: RowMapper | undefined;
     for await (const rows of await readRows(input, format, read, note)) {
       if (signal.aborted) return;
       for (const row of rows) {
@@ -85,18 +87,21 @@ export class RowImport {
           onProgress(input);
           if (signal.aborted) return;
         }
-        if (!('problem' in row) && mapping === undefined) {
-          mapping = new RowMapping(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
+        if (!('problem' in row) && mapper === undefined) {
+          mapper = new RowMapper(row, this.#options.mapping, input.name, this.#options.valueBytesMax);
           // Don't describe the field mapping for etcd, because its entries always have the same fields.
           this.#describe(
             input,
-            `${FORMAT_NAMES[format]}${format === 'etcd' ? '' : `; ${mapping.description}`}`,
+            `${FORMAT_NAMES[format]}${format === 'etcd' ? '' : `; ${mapper.latest.description}`}`,
           );
         }
         if (this.#rows++ < skip) continue;
-        const entry = 'problem' in row ? row : (mapping as RowMapping).entryOf(row);
+        const entry = 'problem' in row ? row : (mapper as RowMapper).entryOf(row);
         if ('problem' in entry) this.#reject(input, entry);
-        else this.#write(input, entry, this.#rows - 1);
+        else {
+          this.#checkForm(input, entry, (mapper as RowMapper).latest.isWholeRow);
+          this.#write(input, entry, this.#rows - 1);
+        }
       }
       await this.#writer?.flush();
       onProgress(input);
@@ -106,6 +111,14 @@ export class RowImport {
   #describe({ name }: Input, description: string): void {
     if (description !== this.#described) this.#options.note(`${name}: ${description}`);
     this.#described = description;
+  }
+
+  /** Warns once if some values are whole rows and others are a single field. */
+  #checkForm({ name }: Input, { line }: Entry, isWholeRow: boolean): void {
+    if (this.#forms.has(isWholeRow) || this.#forms.add(isWholeRow).size === 1) return;
+    this.#options.note(
+      `warning: ${name}, line ${line} has different fields than earlier rows, so ${isWholeRow ? 'the whole row' : 'only its value field'} is stored. To store all rows in the same form, use --whole-row or --value-field NAME`,
+    );
   }
 
   #write(input: Input, entry: Entry, number: number): void {

@@ -1,8 +1,13 @@
-/** Determines which fields of a row become the key and the value, based on the options and the field names in the first row. */
+/**
+ * Determines which fields of a row become the key and the value. The result depends only on the options and on the row's own field
+ * names, so a row is stored the same way wherever it appears.
+ */
 
 import { grouped } from '../../core/coordinator/failure.ts';
 import { decodeText } from '../output/bytes-text.ts';
+import { shellWord } from '../output/suggested-command.ts';
 import { UsageError } from '../output/terminal.ts';
+import { membersOf } from './json-text.ts';
 import { type BadRow, type Field, findName, namesText, type Row } from './row.ts';
 
 export interface MappingOptions {
@@ -27,13 +32,15 @@ export interface Entry {
   readonly expiresMs: number | undefined;
 }
 
-/** The default key fields. Unless an option selects the key, the first of these that appears in the first row is used. */
+/** The default key fields. Unless an option selects the key, the first of these that the row has is used. */
 const usualKeys = ['key', 'id', '_id', 'keyBase64'];
 /** The fields that `kindred export --format jsonl` writes. */
 const plainFields = /^((key|keyGroup|value)(Base64)?|Value|VALUE|contentType|metadata|expireTime)$/;
 /** The field that holds the key group in a JSON Lines export. Rows for ungrouped keys omit it. */
 const plainGroup = 'keyGroup';
 const placeholder = /\{([^{}]+)\}/;
+/** Matches an ID in MongoDB Extended JSON, as `mongoexport` writes it. */
+const mongoId = /^\{"\$(?:oid|uuid|numberInt|numberLong)":"([\w-]+)"\}$/;
 const keyBytesMax = 1024;
 const groupBytesMax = 255;
 
@@ -48,7 +55,55 @@ export function keyNamesOf({ keyField, keyTemplate }: MappingOptions): readonly 
 
 class RowError extends Error {}
 
-export class RowMapping {
+/** Maps the rows of one input. JSON rows can differ in their fields, so each set of field names gets its own mapping. */
+export class RowMapper {
+  readonly #options: MappingOptions;
+  readonly #valueBytesMax: number;
+  readonly #first: RowMapping;
+  #latest: RowMapping;
+
+  /** Throws UsageError if the first row lacks a key or a field that an option names, because the options are probably wrong. */
+  constructor(first: Row, options: MappingOptions, source: string, valueBytesMax: number) {
+    this.#options = options;
+    this.#valueBytesMax = valueBytesMax;
+    this.#first = new RowMapping(first, options, valueBytesMax);
+    this.#latest = this.#first;
+    const problem = this.#first.missingField(first);
+    if (problem !== undefined) throw new UsageError(`${source}, line ${first.line}: ${problem}`);
+  }
+
+  /** The mapping of the most recent row. */
+  get latest(): Pick<RowMapping, 'description' | 'isWholeRow'> {
+    return this.#latest;
+  }
+
+  entryOf(row: Row): Entry | BadRow {
+    const names = namesOf(row, this.#options);
+    const known = this.#latest.names;
+    // All rows of a CSV file share one array of names.
+    if (names !== known && (names.length !== known.length || names.some((name, at) => name !== known[at])))
+      this.#latest = new RowMapping(row, this.#options, this.#valueBytesMax);
+    const [expected, found] = [this.#first.defaultKey, this.#latest.defaultKey];
+    if (found === expected) return this.#latest.entryOf(row);
+    // Keys that come from different fields could overwrite each other.
+    const problem =
+      found === undefined
+        ? `the field "${expected}" is missing`
+        : `the key would be "${found}", but it is "${expected}" in the first row. Choose the key with --key-field NAME`;
+    return { line: row.line, problem };
+  }
+}
+
+/** Returns the field names that affect a row's mapping. */
+function namesOf(row: Row, { keyField, keyTemplate, valueField }: MappingOptions): readonly string[] {
+  return row.name === undefined || keyField || keyTemplate || valueField ? row.fieldNames() : [];
+}
+
+/** Maps rows that have the same field names. */
+class RowMapping {
+  readonly names: readonly string[];
+  /** Which of the default key fields is used, regardless of its case and encoding. Undefined if none is used. */
+  readonly defaultKey: string | undefined;
   /** For example: `the key is "id", and the value is the whole row as JSON`. */
   readonly description: string;
   /** The key template, with literal text at even indexes and field names at odd indexes. Empty if the key is `Row.name`. */
@@ -56,38 +111,33 @@ export class RowMapping {
   readonly #group: string | undefined;
   /** Undefined if the value is the whole row. */
   readonly #value: string | undefined;
-  /** True if the rows have only fields that `kindred export --format jsonl` writes. Each row may have a different subset. */
+  /** True if the rows have only fields that `kindred export --format jsonl` writes. */
   readonly #isPlain: boolean;
   readonly #contentType: string | undefined;
   readonly #valueBytesMax: number;
-  /** The most recently checked field names. All rows of a CSV file share one array of names, so that array is checked only once. */
-  #checkedNames: readonly string[] | undefined;
+  /** The fields that the options name. */
+  readonly #chosen: string[] = [];
 
-  /** Throws UsageError if no field of the first row can be the key. */
-  constructor(first: Row, options: MappingOptions, source: string, valueBytesMax: number) {
+  constructor(row: Row, options: MappingOptions, valueBytesMax: number) {
     const { keyField, keyTemplate, groupField, valueField, wholeRow = false } = options;
-    const names = first.name === undefined || keyField || keyTemplate || valueField ? first.fieldNames() : [];
+    const names = namesOf(row, options);
+    this.names = names;
     const find = (...wanted: readonly string[]): string | undefined =>
       wanted.map((name) => findName(names, name)).find((name) => name !== undefined);
     const resolve = (wanted: string): string => {
       const name = find(wanted) ?? wanted;
-      if (fieldIn(first, name) !== undefined) return name;
-      throw new UsageError(
-        `${source}, line ${first.line}: there is no field named ${namesText([wanted])}. The fields are ${namesText(names)}`,
-      );
+      this.#chosen.push(name);
+      return name;
     };
     const isPair = names.length === 2 && names[0] === '1' && names[1] === '2';
-    const usualKey = first.name === undefined ? find(...usualKeys, '1') : undefined;
+    const usualKey =
+      (row.name ?? keyField ?? keyTemplate) === undefined ? find(...usualKeys, '1') : undefined;
+    this.defaultKey = usualKey?.trim().toLowerCase().replace('base64', '');
     const key = keyField === undefined ? usualKey : resolve(keyField);
     if (keyTemplate !== undefined)
       this.#key = keyTemplate.split(placeholder).map((part, at) => (at % 2 === 0 ? part : resolve(part)));
-    else if (key !== undefined) this.#key = ['', key, ''];
-    else if (first.name !== undefined) this.#key = [];
-    else
-      throw new UsageError(
-        `${source}, line ${first.line}: there is no field named "key" or "id". The fields are ${namesText(names)}. Choose the key with --key-field NAME`,
-      );
-    const isUsual = valueField === undefined && !wholeRow && first.name === undefined;
+    else this.#key = key === undefined ? [] : ['', key, ''];
+    const isUsual = valueField === undefined && !wholeRow && row.name === undefined;
     const value = isUsual ? find('value', 'valueBase64') : undefined;
     if (groupField !== undefined) this.#group = resolve(groupField);
     this.#isPlain = value !== undefined && this.#otherField(names) === undefined;
@@ -98,8 +148,21 @@ export class RowMapping {
     this.#contentType = options.contentType;
     this.#valueBytesMax = valueBytesMax;
     const keyText = keyTemplate ?? (key === undefined ? 'the member name' : namesText([key]));
-    const whole = first.name === undefined ? 'the whole row as JSON' : "the member's value";
+    const whole = row.name === undefined ? 'the whole row as JSON' : "the member's value";
     this.description = `the key is ${keyText}, and the value is ${this.#value === undefined ? whole : namesText([this.#value])}`;
+  }
+
+  get isWholeRow(): boolean {
+    return this.#value === undefined;
+  }
+
+  /** Describes the first field that the mapping needs but the row lacks. */
+  missingField(row: Row): string | undefined {
+    const fields = `The fields are ${namesText(this.names)}`;
+    if (this.#key.length === 0 && row.name === undefined)
+      return `there is no field named "key" or "id". ${fields}. Choose the key with --key-field NAME`;
+    const missing = this.#chosen.find((name) => fieldIn(row, name) === undefined);
+    return missing === undefined ? undefined : `there is no field named ${namesText([missing])}. ${fields}`;
   }
 
   entryOf(row: Row): Entry | BadRow {
@@ -154,13 +217,6 @@ export class RowMapping {
   }
 
   #extrasOf(row: Row): Pick<Entry, 'metadata' | 'expiresMs'> & { readonly contentType: string | undefined } {
-    const names = row.fieldNames();
-    const other = names === this.#checkedNames ? undefined : this.#otherField(names);
-    if (other !== undefined)
-      throw new RowError(
-        `the field ${namesText([other])} would be lost. Use --whole-row to store it, or --value-field ${this.#value} to drop it`,
-      );
-    this.#checkedNames = names;
     const [contentType, metadata, expires] = ['contentType', 'metadata', 'expireTime'].map((name) => {
       const field = row.field(name);
       return field === undefined || field.type === 'null' || field.text === '' ? undefined : field;
@@ -191,10 +247,14 @@ function required(row: Row, name: string): Field {
 
 function keyPart(row: Row, name: string): Buffer {
   const field = required(row, name);
-  if (field.type === 'json')
+  if (field.type === 'json') {
+    const id = mongoId.exec(field.text)?.[1];
+    if (id !== undefined) return Buffer.from(id);
+    const [inner = 'FIELD'] = membersOf(field.text).keys();
     throw new RowError(
-      `the field ${namesText([name])} is an object or an array, which can't be a key. Choose a field inside it with --key-field ${name}.FIELD`,
+      `the field ${namesText([name])} is an object or an array, which can't be a key. Choose a field inside it, such as --key-field ${shellWord(`${name}.${inner}`)}`,
     );
+  }
   if (field.type === 'null' || field.text === '')
     throw new RowError(`the key field ${namesText([name])} is ${field.type === 'null' ? 'null' : 'empty'}`);
   return bytesOf(field, 'the key');

@@ -1,0 +1,41 @@
+/**
+ * Keeps spreadsheets from running exported text as a formula (CWE-1236), in a way that an import can undo:
+ *
+ *     key,value
+ *     motto,'tis the season
+ *     sum,'=1+2,kindred:escaped
+ *
+ * An apostrophe alone could be part of the data, so an escaped row ends with a marker. The marker has no column in the header. As a
+ * result, an export without formulas is plain CSV, and release 0.3.0 rejects escaped rows instead of storing the apostrophes. The
+ * marker also stays with its row when a spreadsheet sorts the file and saves it. This format must not change.
+ */
+
+export const ESCAPE_MARKER = 'kindred:escaped';
+
+/**
+ * Matches wherever a cell can start. A spreadsheet that expects semicolons or tabs ignores the quotes after a comma, so it also
+ * starts cells inside a value.
+ */
+const cellStart = /(?<=^|[;\t\r\n])/.source;
+/** Some spreadsheets skip leading spaces and NUL characters, and some accept full-width signs. */
+const formula = /(?:[^\S\t\r\n]|["\0])*[=+\-@＝＋－＠]|^[\t\r]/.source;
+const formulaStart = new RegExp(`${cellStart}(?:${formula})`);
+const escapePositions = new RegExp(`${cellStart}(?='|${formula})`, 'g');
+const escapes = new RegExp(`${cellStart}'`, 'g');
+const negativeNumber = /^-\d+(\.\d+)?$/;
+
+/** Returns the cells of an escaped row, or undefined if the row can be written as it is. */
+export function escapedRow(key: string, value: string): readonly string[] | undefined {
+  // A negative key is not exempt, because `-1,2+A1` is one formula in locales that use a decimal comma.
+  const hasFormula = formulaStart.test(key) || (formulaStart.test(value) && !negativeNumber.test(value));
+  // Without the marker, an import would take these for an empty row and a repeated header.
+  const isAmbiguous =
+    (key.trim() === '' && value.trim() === '') || (/^\ufeff?key$/.test(key) && /^\ufeff?value$/.test(value));
+  if (!hasFormula && !isAmbiguous) return undefined;
+  return [key.replace(escapePositions, "'"), value.replace(escapePositions, "'"), ESCAPE_MARKER];
+}
+
+/** Returns the original text of a cell in a row that has the marker. */
+export function unescapedCell(cell: string): string {
+  return cell.replace(escapes, '');
+}
