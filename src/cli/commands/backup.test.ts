@@ -1,4 +1,4 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, truncateSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
@@ -26,6 +26,9 @@ let endpoint: string;
 let maps: number[];
 /** The node's state when a backup starts. */
 let current = { epoch: 7, buckets: ['carts'] };
+/** Buckets whose next export fails as if their replicas were down. */
+const unreachable = new Set<string>();
+const requested: string[] = [];
 
 beforeAll(async () => {
   server = createServer();
@@ -45,6 +48,11 @@ beforeAll(async () => {
   });
   server.add(exports, {
     async *export({ range }, context) {
+      requested.push(range?.bucket ?? '');
+      if (unreachable.delete(range?.bucket ?? ''))
+        failureOf(Status.UNAVAILABLE, 'down', { reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS })(
+          context,
+        );
       if (range?.bucket === 'denied') throw new ServerError(Status.PERMISSION_DENIED, 'needs inspect');
       const topologyEpoch = maps.shift() ?? 7;
       const reason = ErrorReason.ERROR_REASON_BUCKET_UNKNOWN;
@@ -108,4 +116,39 @@ test('import and restore name the other command when they get its input', async 
   expect((await runCommandLine(endpoint, ['import', path])).err).toContain(`kindred restore ${path}`);
   const file = join(path, 'carts-00001.jsonl.gz');
   expect((await runCommandLine(endpoint, ['restore', file])).err).toContain(`kindred import ${file}`);
+});
+
+test('a failing bucket neither delays nor prevents the backup of the others', async () => {
+  const path = join(directory, 'partial');
+  current = { epoch: 7, buckets: ['remote', 'denied', 'carts'] };
+  unreachable.add('remote');
+  requested.length = 0;
+  const made = await runCommandLine(endpoint, ['backup', path, '--json']);
+  expect(requested).toEqual(['remote', 'denied', 'carts', 'remote', 'denied']);
+  expect([made.code, made.json()]).toMatchObject([
+    1,
+    {
+      finished: null,
+      buckets: [{ done: true }, { done: false }, { done: true }],
+      notes: expect.arrayContaining(['bucket denied could not be saved: needs inspect']),
+      error: { code: 'PERMISSION_DENIED' },
+    },
+  ]);
+  expect((await runCommandLine(endpoint, ['restore', path, '--check'])).code).toBe(2);
+  expect((await runCommandLine(endpoint, ['restore', path, '--check', '-b', 'carts'])).code).toBe(0);
+});
+
+test.each([
+  ['truncated', (file: string) => truncateSync(file, 20)],
+  ['missing', (file: string) => rmSync(file)],
+])('a resumed backup saves a bucket again if its file is %s', async (name, corrupt) => {
+  const path = join(directory, name);
+  current = { epoch: 7, buckets: ['default', 'carts', 'denied'] };
+  await runCommandLine(endpoint, ['backup', path, '--local']);
+  corrupt(join(path, 'default-00001.jsonl.gz'));
+  current.buckets.pop();
+  const { code, err } = await runCommandLine(endpoint, ['backup', path]);
+  expect((await runCommandLine(endpoint, ['restore', path, '--check'])).out).toContain('valid: 2 records');
+  expect([code, err]).toEqual([0, expect.stringContaining('bucket default is saved again')]);
+  expect(err.match(/\w+(?= was read with --local)/g)).toEqual(['carts']);
 });

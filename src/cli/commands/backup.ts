@@ -32,8 +32,15 @@ async function backUp(
     notes.push(text);
     run.note(text);
   };
-  const opened = await openBackup(client, directory, note);
-  const manifest = await runBackup(client, directory, opened, {
+  const opened = await openBackup(client, directory, note, (name) =>
+    run.progress.show(() => `checking ${name}`),
+  );
+  for (const { name, isLocal } of opened.buckets)
+    if (isLocal === true && flags.local !== true)
+      note(
+        `bucket ${name} was read with --local before the interruption, so it may lack writes from other regions`,
+      );
+  const { manifest, failures } = await runBackup(client, directory, opened, {
     signal: run.catchInterrupt(),
     local: flags.local,
     note,
@@ -49,12 +56,20 @@ async function backUp(
   const lines = buckets.map(
     ({ name, records, done }) => `${name}: ${recordsText(records)}${done ? '' : ', not finished'}\n`,
   );
-  run.print({ cluster, directory, begun, finished, buckets, notes }, lines.join(''));
   if (access === null)
-    run.note('the backup omits roles and identities, which require the administer permission on all buckets');
+    note(
+      'the backup omits roles, identities and quotas, which require the administer permission on all buckets',
+    );
+  for (const [name, { message }] of failures) note(`bucket ${name} could not be saved: ${message}`);
+  const result = { cluster, directory, begun, finished, buckets, notes };
+  const [failure] = failures.values();
+  // With --json, the report of the failure includes the result.
+  run.soFar = () => result;
+  if (failure === undefined || flags.json !== true) run.print(result, lines.join(''));
   if (finished === null)
     run.note(
-      `interrupted. To resume: ${clusterCommand(flags, 'backup', directory, ...optionWords(flags, 'local'))}`,
+      `${failure === undefined ? 'interrupted' : 'the backup is incomplete'}. To resume: ${clusterCommand(flags, 'backup', directory, ...optionWords(flags, 'local'))}`,
     );
+  if (failure !== undefined) throw failure;
   return finished === null ? CLIENT_EXIT.failed : CLIENT_EXIT.ok;
 }

@@ -7,7 +7,7 @@ import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
 import { type CommandResult, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
-import { AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
+import { type AccessChange, AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
 import type { BackupManifest } from '../export/backup-folder.ts';
@@ -15,8 +15,8 @@ import { crcText, endLine, noRecords, withRecord } from '../export/record-lines.
 
 const { exportConfiguration, createBucket } = ClusterServiceDefinition.methods;
 const cluster = { ...ClusterServiceDefinition, methods: { exportConfiguration, createBucket } };
-const { getAccess } = AccessServiceDefinition.methods;
-const access = { ...AccessServiceDefinition, methods: { getAccess } };
+const { getAccess, changeAccess } = AccessServiceDefinition.methods;
+const access = { ...AccessServiceDefinition, methods: { getAccess, changeAccess } };
 const imports = { ...ExportServiceDefinition, methods: { import: ExportServiceDefinition.methods.import } };
 
 const directory = mkdtempSync(join(tmpdir(), 'kindred-restore-'));
@@ -24,17 +24,22 @@ const names = ['carts', 'users'];
 let server: Server;
 let endpoint: string;
 /** The buckets that exist in the cluster. */
-let present: { name: string; conflict_policy?: string }[];
+let present: { name: string; conflict_policy?: string; copies?: object }[];
 let created: string[];
 let imported: string[];
 /** How the node responds to the records of each bucket. */
-let fate: Record<string, 'silence' | 'refusal'>;
+let fate: Record<string, 'silence' | 'refusal' | 'invalid'>;
+let members: { region?: string }[];
+/** The cluster's access policy, or undefined if the caller may not read it. */
+let policy: object | undefined;
+/** The ChangeAccess requests, and the buckets that had been imported before each one. */
+let changed: { changes: AccessChange[]; after: string[] }[];
 
 beforeAll(async () => {
   server = createServer();
   server.add(cluster, {
     exportConfiguration: async () => ({
-      configuration: JSON.stringify({ members: [{}, {}, {}], buckets: present }),
+      configuration: JSON.stringify({ members, buckets: present }),
     }),
     createBucket: async ({ name }: { name: string }) => {
       created.push(name);
@@ -43,7 +48,12 @@ beforeAll(async () => {
   });
   server.add(access, {
     getAccess: async () => {
-      throw new ServerError(Status.PERMISSION_DENIED, 'needs administer');
+      if (policy === undefined) throw new ServerError(Status.PERMISSION_DENIED, 'needs administer');
+      return policy;
+    },
+    changeAccess: async ({ changes }: { changes: AccessChange[] }) => {
+      changed.push({ changes, after: [...imported] });
+      return {};
     },
   });
   server.add(imports, {
@@ -57,7 +67,8 @@ beforeAll(async () => {
           { index: 0, status: { code: Status.INVALID_ARGUMENT, message: 'is too old' } },
           { index: 1, status: { code: Status.PERMISSION_DENIED, message: 'may not write' } },
         ];
-        yield fate[bucket] === 'refusal' ? { failures } : { merged: records.length };
+        if (fate[bucket] === 'invalid') yield { merged: 1, failures: failures.slice(0, 1) };
+        else yield fate[bucket] === 'refusal' ? { failures } : { merged: records.length };
       }
     },
   });
@@ -69,6 +80,9 @@ beforeEach(() => {
   created = [];
   imported = [];
   fate = {};
+  members = [{}, {}, {}];
+  policy = undefined;
+  changed = [];
 });
 
 afterAll(async () => {
@@ -179,4 +193,38 @@ test('restores everything else if the caller may not restore roles and identitie
   const folder = backup('access', { access: { identities: [{ name: 'ann' }] } });
   const { code, err } = await run('restore', folder);
   expect([code, err]).toEqual([0, expect.stringContaining('requires the administer permission')]);
+});
+
+test('restores quotas and identities after the records, in requests that a node accepts', async () => {
+  policy = {};
+  const identities = Array.from({ length: 1_000 }, (_, n) => ({ name: `user-${n}` }));
+  const folder = backup('quotas', {
+    access: { identities, bucketQuotas: [{ bucket: 'carts', storedBytes: 1 }] },
+  });
+  expect((await run('restore', folder)).code).toBe(0);
+  expect(changed.map(({ changes, after }) => [changes.length, after])).toEqual([
+    [1_000, names],
+    [1, names],
+  ]);
+});
+
+test('keeps an existing quota, and sets none that would reject the retry of failed records', async () => {
+  policy = { bucketQuotas: [{ bucket: 'carts', storedBytes: 9 }] };
+  fate = { users: 'invalid' };
+  const bucketQuotas = names.map((bucket) => ({ bucket, storedBytes: 1 }));
+  const { code, err } = await run('restore', backup('withheld', { access: { bucketQuotas } }));
+  expect([code, changed]).toEqual([1, []]);
+  expect(err).toContain('kindred access quota users --stored-bytes 1');
+});
+
+test('reports the region that it chooses for a bucket', async () => {
+  members = [{ region: 'eu' }, { region: 'us' }];
+  present = ['default', 'users'].map((name) => ({
+    name,
+    conflict_policy: 'siblings',
+    copies: { eu: 1, us: 1 },
+  }));
+  const { err } = await run('restore', backup('regions'));
+  expect(err).toContain('bucket carts had no regions, so its copies are eu=1');
+  expect(err).not.toContain('bucket update users');
 });

@@ -5,15 +5,20 @@ import { grouped } from '../../core/coordinator/failure.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import { type BackupBucket, type BackupManifest, readManifest } from '../export/backup-folder.ts';
+import {
+  type BackupBucket,
+  type BackupManifest,
+  backupProblems,
+  readManifest,
+} from '../export/backup-folder.ts';
 import type { ImportTotals } from '../export/import-run.ts';
 import { type PlannedBucket, textOf } from '../export/planned-bucket.ts';
 import {
   advanceRevisions,
-  backupProblems,
   bucketImport,
   createBucket,
   planBuckets,
+  type RestoredAccess,
   restoreAccess,
 } from '../export/restore-run.ts';
 import { recordsText } from '../output/progress-line.ts';
@@ -85,6 +90,10 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
       report.buckets.push({ bucket: one.name, into: target, totals: importRun.totals });
       await importRun.run();
     }
+    if (bucket === undefined && !interrupted.aborted) {
+      const incomplete = report.buckets.filter(({ totals }) => totals.failed > 0).map((one) => one.into);
+      for (const text of accessNotes(await restoreAccess(client, manifest, incomplete), flags)) note(text);
+    }
     isWhole = !interrupted.aborted;
   } finally {
     run.progress.clear();
@@ -113,10 +122,7 @@ async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
   );
 }
 
-/**
- * Creates missing buckets and roles before any record is sent, so that a rejected restore fails early. Throws UsageError and
- * CallFailure.
- */
+/** Creates missing buckets before any record is sent, so that a rejected restore fails early. Throws UsageError and CallFailure. */
 async function prepare(
   client: ClusterClient,
   directory: string,
@@ -145,16 +151,34 @@ async function prepare(
         `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: keys that were deleted since then may reappear`,
       );
   }
-  if (flags.bucket !== undefined) return;
-  const access = await restoreAccess(client, manifest);
-  if (access === 'restored')
-    note(
-      'restored roles and identities. Backups contain no tokens, so create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)',
-    );
-  if (access === 'refused')
-    note(
-      'roles and identities were not restored, because that requires the administer permission on all buckets',
-    );
+}
+
+function accessNotes(access: RestoredAccess, flags: RestoreFlags): readonly string[] {
+  switch (access.kind) {
+    case 'present':
+      return [];
+    case 'kept':
+      return [
+        'the backup has roles, identities or quotas that this cluster lacks. They were not restored, because the cluster already has roles or identities',
+      ];
+    case 'denied':
+      return [
+        'roles, identities and quotas were not restored, because that requires the administer permission on all buckets',
+      ];
+    case 'restored':
+      return [
+        'restored roles and identities. Backups contain no tokens, so create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)',
+        ...access.withheld.map(({ bucket, quota, storedBytes }) => {
+          const limits = optionWords(
+            { ...quota, storedBytes },
+            'storedBytes',
+            'operationsPerSecond',
+            'bytesPerSecond',
+          );
+          return `bucket ${bucket} has no quota yet, because a quota could reject its missing records. To set it afterward: ${clusterCommand(flags, 'access', 'quota', bucket, ...limits)}`;
+        }),
+      ];
+  }
 }
 
 /** One day. Buckets that aren't linearizable keep tombstones for slightly longer than this. */
@@ -193,9 +217,12 @@ function settingsNote({ name, exists, settings, had }: PlannedBucket, flags: Res
     const lowered = levels.map(
       (field) => `. Its ${field} was lowered from ${had[field]} to ${settings[field]}`,
     );
+    if (had['copies'] === '')
+      return `bucket ${name} had no regions, so its copies are ${textOf(settings['copies'])}${lowered.join('')}`;
     if ('copies' in had) {
+      const leader = 'leader_region' in settings ? `. Its leader region is ${settings['leader_region']}` : '';
       const now = textOf(settings['copies'] ?? settings['replication']);
-      return `bucket ${name} had the copies ${had['copies']}, but this cluster has other regions or too few nodes, so its copies are ${now}${lowered.join('')}`;
+      return `bucket ${name} had the copies ${had['copies']}, but this cluster has other regions or too few nodes, so its copies are ${now}${leader}${lowered.join('')}`;
     }
     return `bucket ${name} had a replication factor of ${had['replication']}, but this cluster has too few nodes for that${lowered.join('')}`;
   }
@@ -229,14 +256,16 @@ interface RestoredBucket {
 async function check(
   { flags, progress }: CommandRun,
   directory: string,
-  { finished, begun }: BackupManifest,
+  { begun }: BackupManifest,
   buckets: readonly BackupBucket[],
 ): Promise<void> {
   const open = buckets.filter(({ isDone }) => !isDone).map(({ name }) => name);
-  if (finished === null && open.length > 0) {
+  if (open.length > 0) {
     const again = clusterCommand(flags, 'backup', directory);
+    const others =
+      open.length < buckets.length ? '\n  To restore one of the other buckets, add --bucket NAME' : '';
     throw new UsageError(
-      `the backup from ${begun} was interrupted, and is missing records of ${open.join(', ')}. To finish it: ${again}`,
+      `the backup from ${begun} was interrupted, and is missing records of ${open.join(', ')}. To finish it: ${again}${others}`,
     );
   }
   const problems = await backupProblems(directory, buckets, (name) =>

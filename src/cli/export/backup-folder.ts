@@ -5,6 +5,7 @@
 
 import { open, readFile, rename, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { syncDirectory } from '../../storage/data-directory/directories.ts';
 import { UsageError } from '../output/terminal.ts';
 import { fileLines } from './line-reader.ts';
 import { crcText, ExportCheck, IncompleteExport, noRecords, withRecord } from './record-lines.ts';
@@ -23,6 +24,8 @@ export interface BackupBucket {
   /** The base64 token from which the export resumes. Empty at the start. */
   readonly resumeToken: string;
   readonly isDone: boolean;
+  /** True if any of the files was read with `--local`. */
+  readonly isLocal?: boolean;
 }
 
 /** A bucket's settings, in the format of the configuration file. */
@@ -85,6 +88,23 @@ export async function writeManifest(directory: string, manifest: BackupManifest)
     await file.close();
   }
   await rename(`${path}.new`, path);
+  // Windows can't fsync a directory.
+  if (process.platform !== 'win32') await syncDirectory(directory);
+}
+
+/** Verifies a backup's files. Returns one message for each invalid file. */
+export async function backupProblems(
+  directory: string,
+  buckets: readonly BackupBucket[],
+  onFile: (name: string) => void,
+): Promise<readonly string[]> {
+  const problems: string[] = [];
+  for (const file of buckets.flatMap(({ files }) => files)) {
+    onFile(file.name);
+    const problem = await fileProblem(directory, file);
+    if (problem !== undefined) problems.push(problem);
+  }
+  return problems;
 }
 
 /** Verifies a file against its manifest entry. Returns the problem, if any. */

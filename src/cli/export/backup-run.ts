@@ -1,5 +1,6 @@
 /** Exports all buckets of a cluster to a directory, in size-limited files that are verified after they are written. */
 
+import { existsSync } from 'node:fs';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AccessServiceDefinition, GetAccessResponse } from '../../gen/kindred/v1/access.ts';
@@ -12,6 +13,7 @@ import {
   type BackupBucket,
   type BackupFile,
   type BackupManifest,
+  backupProblems,
   fileProblem,
   readManifest,
   writeManifest,
@@ -20,7 +22,7 @@ import { exportRange } from './export-stream.ts';
 import { fileOutput } from './record-file.ts';
 import { recordLine } from './record-json.ts';
 import { crcText, endLine, headerLine, noRecords, type RecordSum, withRecord } from './record-lines.ts';
-import { isOutdated } from './retry-budget.ts';
+import { isOutdated, isTransientFailure } from './retry-budget.ts';
 
 export interface BackupOptions {
   readonly signal: AbortSignal;
@@ -28,6 +30,12 @@ export interface BackupOptions {
   readonly local?: boolean | undefined;
   readonly note: (text: string) => void;
   readonly onProgress: (bucket: string, progress: number, records: number) => void;
+}
+
+export interface BackupResult {
+  readonly manifest: BackupManifest;
+  /** The buckets that could not be saved, and why. */
+  readonly failures: ReadonlyMap<string, CallFailure>;
 }
 
 /** If the backup of a bucket has to start over, its old files are moved to a directory whose name has this prefix. */
@@ -42,6 +50,7 @@ export async function openBackup(
   client: ClusterClient,
   directory: string,
   note: (text: string) => void,
+  onCheck: (file: string) => void,
 ): Promise<BackupManifest> {
   const found = await readManifest(directory);
   const { text, mapNumber, recentRevision } = await client.read(async (node) => {
@@ -73,9 +82,16 @@ export async function openBackup(
       `${directory} has an unfinished backup from cluster map ${found.mapNumber}, but this node has the older map ${mapNumber}. Try again when the node has caught up, or choose another directory if the cluster was rebuilt`,
     );
   const names = configuration.buckets.map(({ name }) => name);
-  // If the map has changed, any bucket may have been deleted and re-created, except for "default", which can't be deleted.
-  const isSameBucket = (name: string): boolean => mapNumber === found?.mapNumber || name === 'default';
-  const { buckets, obsolete } = bucketsToSave(found, names, isSameBucket, note);
+  const restarts = new Map<string, string>();
+  for (const bucket of found?.buckets ?? []) {
+    // If the map has changed, any bucket may have been deleted and re-created, except for "default", which can't be deleted.
+    const [reason] =
+      mapNumber === found?.mapNumber || bucket.name === 'default'
+        ? await backupProblems(directory, [bucket], onCheck)
+        : ['it may have been deleted and re-created'];
+    if (reason !== undefined) restarts.set(bucket.name, reason);
+  }
+  const { buckets, obsolete } = bucketsToSave(found, names, restarts, note);
   const manifest: BackupManifest = {
     kindredBackup: 1,
     cluster,
@@ -91,18 +107,19 @@ export async function openBackup(
   // Move the obsolete files instead of deleting them. If a bucket was re-created, they may be the only copy of its old keys.
   const earlier = join(directory, `${earlierPrefix}${found?.mapNumber ?? 0}`);
   if (obsolete.length > 0) await mkdir(earlier, { recursive: true });
-  for (const { name } of obsolete) await rename(join(directory, name), join(earlier, name));
+  for (const { name } of obsolete)
+    if (existsSync(join(directory, name))) await rename(join(directory, name), join(earlier, name));
   return manifest;
 }
 
 /**
- * Returns the buckets to back up, keeping an interrupted backup's progress if it is still valid. `obsolete` lists the files of the
- * buckets that must be backed up again from the start.
+ * Returns the buckets to back up, keeping an interrupted backup's progress if it is still valid. `restarts` has the reason for each
+ * bucket that must be backed up again from the start, and `obsolete` lists the files of those buckets.
  */
 function bucketsToSave(
   found: BackupManifest | undefined,
   names: readonly string[],
-  isSameBucket: (name: string) => boolean,
+  restarts: ReadonlyMap<string, string>,
   note: (text: string) => void,
 ): { readonly buckets: readonly BackupBucket[]; readonly obsolete: readonly BackupFile[] } {
   for (const { name, files } of found?.buckets ?? []) {
@@ -114,12 +131,12 @@ function bucketsToSave(
   const obsolete: BackupFile[] = [];
   const buckets = names.map((name) => {
     const before = found?.buckets.find((bucket) => bucket.name === name);
-    if (before !== undefined && isSameBucket(name)) return before;
+    if (before !== undefined && !restarts.has(name)) return before;
     if (before === undefined && found !== undefined)
       note(`bucket ${name} was created after the backup started, and is included`);
     if (before !== undefined && before.files.length > 0) {
       note(
-        `bucket ${name} is saved again from the start, because it may have been deleted and re-created. Its earlier files move to ${earlierPrefix}${found?.mapNumber ?? 0}/, which a restore ignores`,
+        `bucket ${name} is saved again from the start, because ${restarts.get(name)}. Its earlier files move to ${earlierPrefix}${found?.mapNumber ?? 0}/, which a restore ignores`,
       );
       obsolete.push(...before.files);
     }
@@ -128,30 +145,49 @@ function bucketsToSave(
   return { buckets, obsolete };
 }
 
-/** Resolves with the manifest when the backup is complete or the signal is aborted. */
+/** Saves as many buckets as possible, until the signal is aborted. Throws UsageError if a file can't be written. */
 export async function runBackup(
   client: ClusterClient,
   directory: string,
   begun: BackupManifest,
   options: BackupOptions,
-): Promise<BackupManifest> {
+): Promise<BackupResult> {
   let manifest = begun;
-  const save = async (bucket: BackupBucket): Promise<void> => {
-    const buckets = manifest.buckets.map((one) => (one.name === bucket.name ? bucket : one));
-    manifest = { ...manifest, buckets };
-    await writeManifest(directory, manifest);
-  };
-  for (const { name } of begun.buckets) {
+  const failures = new Map<string, CallFailure>();
+  const save = async (name: string, waitsForFirst: boolean): Promise<CallFailure | undefined> => {
+    failures.delete(name);
     for (;;) {
       const bucket = manifest.buckets.find((one) => one.name === name) as BackupBucket;
-      if (bucket.isDone || options.signal.aborted) break;
-      await save(await writeFile(client, directory, manifest, bucket, options));
+      if (bucket.isDone || options.signal.aborted) return undefined;
+      const { saved, failure } = await writeFile(client, directory, manifest, bucket, {
+        ...options,
+        waitsForFirst,
+      });
+      manifest = { ...manifest, buckets: manifest.buckets.map((one) => (one === bucket ? saved : one)) };
+      await writeManifest(directory, manifest);
+      if (failure !== undefined) {
+        failures.set(name, failure);
+        return failure;
+      }
+    }
+  };
+  // The first pass skips unavailable buckets, so that they don't delay the others. The second pass waits for them.
+  for (let waits of [false, true]) {
+    for (const { name } of begun.buckets) {
+      if (waits && failures.has(name) && !options.signal.aborted)
+        options.note(`retrying bucket ${name}: ${failures.get(name)?.message}`);
+      const failure = await save(name, waits);
+      // If no endpoint responds, every other bucket would fail in the same way.
+      if (failure?.isEndpointSpecific === true) break;
+      // Wait for an outage only once, however many buckets it affects.
+      if (failure !== undefined && isTransientFailure(failure)) waits = false;
     }
   }
-  if (!manifest.buckets.every(({ isDone }) => isDone)) return manifest;
-  manifest = { ...manifest, finished: new Date().toISOString() };
-  await writeManifest(directory, manifest);
-  return manifest;
+  if (manifest.buckets.every(({ isDone }) => isDone)) {
+    manifest = { ...manifest, finished: new Date().toISOString() };
+    await writeManifest(directory, manifest);
+  }
+  return { manifest, failures };
 }
 
 /**
@@ -162,8 +198,8 @@ async function writeFile(
   directory: string,
   { cluster, mapNumber = 0 }: Pick<BackupManifest, 'cluster' | 'mapNumber'>,
   bucket: BackupBucket,
-  { signal, local, note, onProgress }: BackupOptions,
-): Promise<BackupBucket> {
+  { signal, local, note, onProgress, waitsForFirst }: BackupOptions & { readonly waitsForFirst: boolean },
+): Promise<{ readonly saved: BackupBucket; readonly failure: CallFailure | undefined }> {
   const name = `${bucket.name}-${String(bucket.files.length + 1).padStart(5, '0')}.jsonl.gz`;
   const path = join(directory, name);
   // A killed process may have left a partial file.
@@ -173,14 +209,14 @@ async function writeFile(
   let { resumeToken, isDone } = bucket;
   let sum: RecordSum = noRecords;
   let written = 0;
-  let failure: unknown;
+  let failure: CallFailure | undefined;
   await output.write(
     `${headerLine({ format: 1, cluster, bucket: bucket.name, begun: new Date().toISOString() })}\n`,
   );
   try {
     const range = { bucket: bucket.name, prefix: noBytes, start: noBytes, end: noBytes };
     const request = { range, local, resumeToken: Buffer.from(resumeToken, 'base64') };
-    for await (const part of exportRange(client, request, signal, mapNumber)) {
+    for await (const part of exportRange(client, request, signal, { mapNumber, waitsForFirst })) {
       const lines = part.records.map(recordLine);
       for (const line of lines) sum = withRecord(sum, line);
       const text = lines.length > 0 ? `${lines.join('\n')}\n` : '';
@@ -210,13 +246,16 @@ async function writeFile(
   };
   if (sum.records === 0 && !isDone) {
     await rm(path);
-    if (failure !== undefined) throw failure;
-    return { ...bucket, resumeToken };
+    return { saved: bucket, failure };
   }
   const problem = await fileProblem(directory, file);
   if (problem !== undefined)
     throw new UsageError(`verification failed right after writing: ${problem}. Check the disk`);
-  return { ...bucket, files: [...bucket.files, file], resumeToken, isDone };
+  const files = [...bucket.files, file];
+  return {
+    saved: { ...bucket, files, resumeToken, isDone, ...(local === true && { isLocal: true }) },
+    failure,
+  };
 }
 
 const noBytes = new Uint8Array(0);

@@ -60,20 +60,24 @@ const pipelineService = {
 
 /**
  * Exports a range through any endpoint, and fails over to the next one if a node fails. Ends early without an error when `stop` is
- * aborted. `mapNumber` is a cluster map version that includes the bucket (see `isOutdated`). Throws CallFailure.
+ * aborted. `mapNumber` is a cluster map version that includes the bucket (see `isOutdated`). If `waitsForFirst` is false, the
+ * export fails at once if no endpoint can start it. Throws CallFailure.
  */
 export async function* exportRange(
   client: ClusterClient,
   wanted: ExportRequest,
   stop: AbortSignal,
-  mapNumber = 0,
+  {
+    mapNumber = 0,
+    waitsForFirst = true,
+  }: { readonly mapNumber?: number; readonly waitsForFirst?: boolean } = {},
 ): AsyncGenerator<ExportedPart, void, undefined> {
   const request = { ...wanted };
   const parts = resumedStream(client, {
     stop,
     open: (endpoint) => new ExportNode(client, endpoint).export(request, stop),
     isTransient: (failure) => isTransientFailure(failure) || isOutdated(failure, mapNumber),
-    waitsForFirst: true,
+    waitsForFirst,
   });
   for await (const part of parts) {
     request.resumeToken = part.resumeToken;
@@ -108,8 +112,7 @@ export class ExportNode {
   /** Streams exported records, and closes the connection when the stream ends. */
   async *export(request: ExportRequest, stop: AbortSignal): AsyncGenerator<ExportedPart, void, undefined> {
     try {
-      const options = { stop, bytesMax: Number.POSITIVE_INFINITY };
-      yield* this.#client.stream(this.endpoint, exportService, 'export', [request], options);
+      yield* this.#client.stream(this.endpoint, exportService, 'export', [request], { stop });
     } finally {
       this.close();
     }

@@ -44,5 +44,10 @@ test.each([
 
 test('restores a bucket without regions into a single region', () => {
   const { settings, had } = planBucket(saved, 'carts', inRegions('eu', 'us', 'us', 'us'));
-  expect([settings['copies'], had]).toEqual([{ us: 3 }, {}]);
+  expect([settings['copies'], had]).toEqual([{ us: 3 }, { copies: '' }]);
+});
+
+test('a linearizable bucket keeps its default leader region', () => {
+  const locks = { name: 'locks', conflict_policy: 'linearizable', replication: 3, copies: { eu: 1, us: 2 } };
+  expect(planBucket(locks, 'locks', inRegions('eu', 'us', 'us')).settings['leader_region']).toBe('us');
 });

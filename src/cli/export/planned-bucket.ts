@@ -1,6 +1,11 @@
 /** Decides whether a restore has to create a bucket, and with which settings. */
 
-import { type RegionCopies, regionCopiesText, replicationOf } from '../../core/layout/regions.ts';
+import {
+  leaderRegionOf,
+  type RegionCopies,
+  regionCopiesText,
+  replicationOf,
+} from '../../core/layout/regions.ts';
 import type { BucketSettings } from './backup-folder.ts';
 
 /** The parts of `kindred cluster export` that a restore needs. */
@@ -15,7 +20,7 @@ export interface PlannedBucket {
   readonly exists: boolean;
   /** The settings for a new bucket. */
   readonly settings: Readonly<Record<string, unknown>>;
-  /** The settings that the restore can't preserve, with their original values from the backup. */
+  /** The settings that the restore can't preserve, with their original values. `copies` is empty if there were no regions. */
   readonly had: Readonly<Record<string, string>>;
 }
 
@@ -29,10 +34,33 @@ export function planBucket(
 ): PlannedBucket {
   const settings = fittingSettings(saved, cluster);
   const present = cluster.buckets.find((one) => one.name === name);
-  const [before, now] = present === undefined ? [saved, settings] : [settings, present];
+  const copies = settings['copies'] as RegionCopies | undefined;
+  if (present !== undefined) {
+    // Don't present a region that the restore would have chosen as a setting from the backup.
+    const isChosen = Object.keys(copies ?? {}).some(
+      (region) => !Object.hasOwn(saved['copies'] ?? {}, region),
+    );
+    const { copies: _copies, replication: _replication, ...unplaced } = settings;
+    return { name, exists: true, settings, had: differences(isChosen ? unplaced : settings, present) };
+  }
+  if (copies === undefined) return { name, exists: false, settings, had: differences(saved, settings) };
+  // Without a leader region, CreateBucket would choose the cluster's first region instead of the one with the most copies.
+  const needsLeader = saved['conflict_policy'] === 'linearizable' && Object.keys(copies).length > 1;
+  return {
+    name,
+    exists: false,
+    settings: { ...(needsLeader && { leader_region: leaderRegionOf(replicationOf(copies)) }), ...settings },
+    had: differences({ copies: '', ...saved }, settings),
+  };
+}
+
+/** Returns the settings in `before` that have another value now. */
+function differences(
+  before: PlannedBucket['settings'],
+  now: PlannedBucket['settings'],
+): PlannedBucket['had'] {
   const others = Object.entries(before).filter(([field, value]) => textOf(now[field]) !== textOf(value));
-  const had = Object.fromEntries(others.map(([field, value]) => [field, textOf(value)]));
-  return { name, exists: present !== undefined, settings, had };
+  return Object.fromEntries(others.map(([field, value]) => [field, textOf(value)]));
 }
 
 /** Returns a setting's value as `--set` accepts it. Only `copies` is an object. */

@@ -4,32 +4,18 @@ import { join } from 'node:path';
 import {
   type AccessChange,
   AccessServiceDefinition,
+  type BucketQuota,
   GetAccessResponse,
 } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { CallFailure } from '../client/failure.ts';
 import { UsageError } from '../output/terminal.ts';
-import { type BackupBucket, type BackupManifest, fileProblem } from './backup-folder.ts';
+import type { BackupBucket, BackupManifest } from './backup-folder.ts';
 import { ImportRun, type ImportTotals } from './import-run.ts';
 import { fileLines } from './line-reader.ts';
 import { type ClusterConfiguration, type PlannedBucket, planBucket } from './planned-bucket.ts';
 import { IncompleteExport, type RecordLine, recordsOf } from './record-lines.ts';
-
-/** Verifies a backup's files. Returns one message for each invalid file. */
-export async function backupProblems(
-  directory: string,
-  buckets: readonly BackupBucket[],
-  onFile: (name: string) => void,
-): Promise<readonly string[]> {
-  const problems: string[] = [];
-  for (const file of buckets.flatMap(({ files }) => files)) {
-    onFile(file.name);
-    const problem = await fileProblem(directory, file);
-    if (problem !== undefined) problems.push(problem);
-  }
-  return problems;
-}
 
 /** Plans the restore of the named buckets without changing anything. `into` renames a single bucket. Throws CallFailure. */
 export async function planBuckets(
@@ -96,30 +82,62 @@ export function bucketImport(
   return new ImportRun(client, records(), { ...options, bucket: options.into });
 }
 
+export type RestoredAccess =
+  /** `withheld` lists the quotas of the incomplete buckets. */
+  | { readonly kind: 'restored'; readonly withheld: readonly BucketQuota[] }
+  /** The cluster has everything that is in the backup. */
+  | { readonly kind: 'present' }
+  /** The cluster lacks something from the backup, but it has roles or identities of its own. */
+  | { readonly kind: 'kept' }
+  | { readonly kind: 'denied' };
+
+/** The maximum number of changes in one ChangeAccess request. */
+const accessChangesMax = 1_000;
+
 /**
- * Restores the backup's roles, identities and quotas. Returns `kept` if the cluster already has roles or identities, or if the
- * backup has nothing to restore. Returns `refused` if the caller lacks permission. Throws CallFailure.
+ * Restores the backup's roles, identities and quotas. Call this after importing the records, which a quota could reject or throttle.
+ * For the same reason, the `incomplete` buckets don't get their quotas. Throws CallFailure.
  */
 export async function restoreAccess(
   client: ClusterClient,
   { access }: BackupManifest,
-): Promise<'restored' | 'kept' | 'refused'> {
-  const { roles, identities, bucketQuotas } = GetAccessResponse.fromJSON(access ?? {});
-  const changes: AccessChange['change'][] = [
-    ...roles.filter(({ name }) => name !== 'admin').map((value) => ({ $case: 'role', value }) as const),
-    ...identities.map((value) => ({ $case: 'identity', value }) as const),
-    ...bucketQuotas.map((value) => ({ $case: 'bucketQuota', value }) as const),
-  ];
-  if (changes.length === 0) return 'kept';
+  incomplete: readonly string[],
+): Promise<RestoredAccess> {
+  const saved = accessChanges(GetAccessResponse.fromJSON(access ?? {}));
+  if (saved.size === 0) return { kind: 'present' };
   try {
-    const present = await client.query(AccessServiceDefinition, 'getAccess', {});
-    if (present.identities.length > 0 || present.roles.some(({ name }) => name !== 'admin')) return 'kept';
-    await client.write((node) =>
-      node.call(AccessServiceDefinition, 'changeAccess', { changes: changes.map((change) => ({ change })) }),
-    );
-    return 'restored';
+    const present = accessChanges(await client.query(AccessServiceDefinition, 'getAccess', {}));
+    const missing = [...saved].filter(([name]) => !present.has(name));
+    if (missing.length === 0) return { kind: 'present' };
+    if ([...present.values()].some((change) => change?.$case !== 'bucketQuota')) return { kind: 'kept' };
+    const withheld: BucketQuota[] = [];
+    const changes: AccessChange[] = [];
+    for (const [, change] of missing) {
+      if (change?.$case === 'bucketQuota' && incomplete.includes(change.value.bucket))
+        withheld.push(change.value);
+      else changes.push({ change });
+    }
+    for (let from = 0; from < changes.length; from += accessChangesMax) {
+      const request = { changes: changes.slice(from, from + accessChangesMax) };
+      await client.write((node) => node.call(AccessServiceDefinition, 'changeAccess', request));
+    }
+    return { kind: 'restored', withheld };
   } catch (error) {
-    if (error instanceof CallFailure && error.code === 'PERMISSION_DENIED') return 'refused';
+    if (error instanceof CallFailure && error.code === 'PERMISSION_DENIED') return { kind: 'denied' };
     throw error;
   }
+}
+
+/** Returns the changes that create a policy, keyed by what each one creates. Roles precede the identities that have them. */
+function accessChanges({
+  roles,
+  identities,
+  bucketQuotas,
+}: GetAccessResponse): ReadonlyMap<string, AccessChange['change']> {
+  const changes = new Map<string, AccessChange['change']>();
+  for (const value of roles)
+    if (value.name !== 'admin') changes.set(`role ${value.name}`, { $case: 'role', value });
+  for (const value of identities) changes.set(`identity ${value.name}`, { $case: 'identity', value });
+  for (const value of bucketQuotas) changes.set(`quota ${value.bucket}`, { $case: 'bucketQuota', value });
+  return changes;
 }
