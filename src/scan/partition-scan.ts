@@ -143,7 +143,7 @@ export class PartitionScan<Read> {
         ? up
         : [
             ...up.filter((node) => !hasFailed(node)),
-            ...this.#failures.keys().filter((node) => up.includes(node)),
+            ...[...this.#failures.keys()].filter((node) => up.includes(node)),
           ];
     const chosen = nearestReplicas(groups, ordered);
     if (chosen !== undefined && chosen.length > 0) return chosen as unknown as Replicas;
