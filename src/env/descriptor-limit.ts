@@ -4,11 +4,12 @@ let limit: number | undefined;
 
 /** Returns the number of file descriptors that this process may open. Node.js raises it to the hard limit at startup. */
 export function descriptorLimit(): number {
-  limit ??= readLimit();
+  limit ??= readDescriptorLimit();
   return limit;
 }
 
-function readLimit(): number {
+/** Reads the limit from a diagnostic report, which takes several milliseconds. */
+export function readDescriptorLimit(): number {
   // Without `excludeNetwork`, the report blocks on a reverse DNS lookup for every open socket (nodejs/node#46060).
   const report = process.report as typeof process.report & { excludeNetwork: boolean };
   const { excludeNetwork } = report;

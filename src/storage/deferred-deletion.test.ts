@@ -1,9 +1,7 @@
-import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readlinkSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, onTestFinished, test, vi } from 'vitest';
+import { afterEach, beforeEach, expect, test } from 'vitest';
 import { DeferredDeletion } from './deferred-deletion.ts';
 import { openLsmEngine } from './engines/lsm/lsm.ts';
 
@@ -101,16 +99,4 @@ test.skipIf(process.platform !== 'linux')('the LSM engine keeps its files open',
   await expect.poll(() => logs()).toBe(2);
   await engine.close();
   expect(openFiles()).toEqual([]);
-});
-
-test('reads the open file limit without DNS lookups', async () => {
-  const server = createServer().listen(0, '127.0.0.1');
-  onTestFinished(() => void server.close());
-  await once(server, 'listening');
-  const getReport = vi.spyOn(process.report, 'getReport');
-  onTestFinished(() => getReport.mockRestore());
-  await new DeferredDeletion(folder, timers).stop();
-  const report = JSON.stringify(getReport.mock.results[0]?.value);
-  expect(report).toContain('"localEndpoint"');
-  expect(report).not.toContain('"host":"localhost"');
 });
