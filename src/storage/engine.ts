@@ -72,7 +72,10 @@ export interface StorageEngine {
    * this method if deleting the keys through `write` is just as cheap.
    */
   removeRange?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
-  /** Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. */
+  /**
+   * Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. If an entry
+   * can't be read, this rejects with EngineError before it yields any later entry, so the caller may stop at any point.
+   */
   entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]>;
   /** Reads several ranges in blocks. If an engine omits this method, `entryBlocks` reads the ranges one by one. */
   blocks?(ranges: readonly KeyRange[], expected: number): AsyncIterable<readonly EntryBlock[]>;

@@ -10,8 +10,9 @@
 
 import { mkdir, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { open, type RootDatabase } from 'lmdb';
+import { open, type RootDatabase, type Transaction } from 'lmdb';
 import { assert } from '../../../core/assert.ts';
+import { compareBytes, equalBytes } from '../../../core/bytes.ts';
 import { directorySizeBytes } from '../../data-directory/directories.ts';
 import { type DirectoryLock, lockDirectory } from '../../data-directory/directory-lock.ts';
 import { readDirectoryMark } from '../../data-directory/directory-marker.ts';
@@ -23,7 +24,7 @@ import type {
   KeyRange,
   StorageEngine,
 } from '../../engine.ts';
-import { engineError, FailStop } from '../engine-failure.ts';
+import { corruptError, engineError, FailStop } from '../engine-failure.ts';
 import { checkBtreeFile } from './btree-check.ts';
 
 /**
@@ -115,21 +116,29 @@ class BtreeEngine implements StorageEngine {
   }
 
   async *entries(range: KeyRange): AsyncIterable<readonly [Uint8Array, Uint8Array]> {
-    this.#state.check();
-    const iterator = this.#lmdb
-      .getRange({
-        ...(range.reverse === true
-          ? { start: range.to, end: range.from, reverse: true, exclusiveStart: true, inclusiveEnd: true }
-          : { start: range.from, end: range.to }),
-        snapshot: true,
-        ...(range.limit === undefined ? {} : { limit: range.limit }),
-      })
-      [Symbol.iterator]();
-    this.#iterating.add(iterator);
+    const transaction = this.#beginRead();
+    const found = this.#lmdb.getRange({
+      ...(range.reverse === true
+        ? { start: range.to, end: range.from, reverse: true, exclusiveStart: true, inclusiveEnd: true }
+        : { start: range.from, end: range.to }),
+      transaction,
+    });
+    let iterator: Iterator<{ key: Uint8Array; value: Buffer }> | undefined;
+    const reading = {
+      return(): void {
+        iterator?.return?.();
+        transaction.done();
+      },
+    };
+    this.#iterating.add(reading);
     try {
-      for (;;) {
+      iterator = found[Symbol.iterator]();
+      let last: Uint8Array | undefined;
+      for (let left = range.limit ?? Number.POSITIVE_INFINITY; left > 0; left--) {
         const next = iterator.next();
-        if (next.done === true) return;
+        if (next.done === true) return this.#checkEnd(range, last, transaction);
+        // Copy the key, because the caller owns the entry.
+        last = Buffer.from(next.value.key);
         yield [next.value.key, next.value.value];
         this.#state.check();
       }
@@ -138,14 +147,13 @@ class BtreeEngine implements StorageEngine {
       throw engineError(cause, 'reading from', this.#path);
     } finally {
       // End the read transaction, which would otherwise prevent pages from being reused.
-      if (this.#iterating.delete(iterator)) iterator.return?.();
+      if (this.#iterating.delete(reading)) reading.return();
     }
   }
 
   /** Uses one read transaction for all ranges, because many open cursors slow each other down. */
   async *blocks(ranges: readonly KeyRange[]): AsyncIterable<readonly EntryBlock[]> {
-    this.#state.check();
-    const transaction = this.#lmdb.useReadTransaction();
+    const transaction = this.#beginRead();
     const reading = { return: () => transaction.done() };
     this.#iterating.add(reading);
     try {
@@ -159,6 +167,7 @@ class BtreeEngine implements StorageEngine {
           const entries = [...read].map(({ key, value }) => [key, value] as const);
           if (entries.length > 0) blocks.push({ at, entries });
           isWhole = entries.length < readsPerYield;
+          if (isWhole) this.#checkEnd({ from: start, to }, entries.at(-1)?.[0], transaction);
           looked += 1 + entries.length;
           if (looked < readsPerYield) continue;
           yield blocks;
@@ -174,6 +183,37 @@ class BtreeEngine implements StorageEngine {
     } finally {
       if (this.#iterating.delete(reading)) transaction.done();
     }
+  }
+
+  #beginRead(): Transaction {
+    this.#state.check();
+    try {
+      return this.#lmdb.useReadTransaction();
+    } catch (cause) {
+      throw engineError(cause, 'reading from', this.#path);
+    }
+  }
+
+  /**
+   * Throws unless `last`, the key at which a cursor stopped, really is the end of the range. A corrupt page can yield an empty key,
+   * which lmdb-js reports as the end. The end is real if the next key is outside the range, or if the store has no further key.
+   */
+  #checkEnd(range: KeyRange, last: Uint8Array | undefined, transaction: Transaction): void {
+    const { from, to, reverse = false } = range;
+    const isBelow = (key: Uint8Array): boolean => compareBytes(key, from) < 0;
+    const isAbove = (key: Uint8Array): boolean => compareBytes(key, to) >= 0;
+    const [isBeforeStart, isPastEnd] = reverse ? [isAbove, isBelow] : [isBelow, isAbove];
+    const start = last ?? (reverse ? to : from);
+    const exclusiveStart = reverse || last !== undefined;
+    // Without `inclusiveEnd`, a descending cursor would omit the smallest possible key.
+    const unbounded = { inclusiveEnd: true, transaction };
+    const [next] = this.#lmdb.getKeys({ ...unbounded, start, exclusiveStart, reverse });
+    if (next === undefined) {
+      const [final] = this.#lmdb.getKeys({ ...unbounded, reverse: !reverse });
+      if (final === undefined || (last === undefined ? isBeforeStart(final) : equalBytes(final, last)))
+        return;
+    } else if (isPastEnd(next)) return;
+    throw corruptError(this.#path, 'a range contains an unreadable page');
   }
 
   async sizeBytes(): Promise<number> {

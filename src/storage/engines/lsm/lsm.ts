@@ -107,7 +107,10 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
       maxFileSize: tableFileBytes,
       maxOpenFiles: options.openFilesMax ?? 1000,
     });
-    await level.open();
+    await level.open().catch((error: Error) => {
+      // The library wraps every failure in a "not open" error, which would be reported as a closed store.
+      throw error.cause ?? error;
+    });
     await completeRecovery(level, files.logs);
     const repair = await applyRepair(level, rewrites);
     const deletion = timers === undefined ? undefined : new DeferredDeletion(folder, timers);
