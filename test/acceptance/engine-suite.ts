@@ -1,35 +1,43 @@
-/** The contract tests for storage engines (src/storage/engine.ts). engines.test.ts runs them for each engine. */
+/**
+ * The contract suite for storage engines (src/storage/engine.ts). An engine must return the right value or an error. The suite knows
+ * no file format, so a new engine needs only an entry in engine/disk-engines.ts. KINDRED_SEED sets the seed of the randomized tests.
+ */
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { compareBytes } from '../../src/core/bytes.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
-import type {
-  EngineKind,
-  EngineOperation,
-  KeyRange,
-  OpenEngine,
-  StorageEngine,
-} from '../../src/storage/engine.ts';
+import type { StorageEngine } from '../../src/storage/engine.ts';
 import { GroupCommit } from '../../src/storage/engines/group-commit.ts';
 import { removeRange } from '../../src/storage/remove-range.ts';
 import { entryBlocks } from '../../src/storage/stores/entry-blocks.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { bytes, collect, plain, put, remove, text } from './engine-entries.ts';
-import { persistenceSuite } from './persistence-suite.ts';
+import { isOnDisk, type TestedEngine } from './engine/disk-engines.ts';
+import { all, bytes, collect, put, remove, text } from './engine/engine-entries.ts';
+import { persistenceTests } from './engine/persistence.ts';
+import { randomHistoryTests } from './engine/random-histories.ts';
+import { readFaultTests } from './engine/read-faults.ts';
+import { tornWriteTests } from './engine/torn-writes.ts';
+import { writeFaultTests } from './engine/write-faults.ts';
 
-const all = { from: Uint8Array.of(0), to: Uint8Array.of(0xff, 0xff, 0xff) };
+export function engineSuite(tested: TestedEngine): void {
+  describe(tested.name, { tags: tested.tags ?? [] }, () => {
+    operationTests(tested);
+    randomHistoryTests(tested);
+    if (!isOnDisk(tested)) return;
+    describe('persistence', () => persistenceTests(tested));
+    describe('disk faults', () => {
+      readFaultTests(tested);
+      writeFaultTests(tested);
+      tornWriteTests(tested);
+    });
+  });
+}
 
-/** Declares the suite for one engine. `persistent` adds the tests for disk-backed engines. */
-export function engineSuite(
-  kind: EngineKind,
-  openEngine: OpenEngine,
-  options: { readonly persistent: boolean; readonly name?: string; readonly tags?: 'slow'[] },
-): void {
-  describe(options.name ?? kind, { tags: options.tags ?? [] }, () => {
+function operationTests(tested: TestedEngine): void {
+  const { kind, open: openEngine } = tested;
+  describe('operations', () => {
     let path: string;
     let engine: StorageEngine;
 
@@ -103,7 +111,7 @@ export function engineSuite(
       await removeRange({ engine, commit }, { from: bytes('key-1001'), to: bytes('key-2999') });
       await removeRange({ engine, commit }, { from: bytes('nothing'), to: bytes('nowhere') });
       await commit.flush();
-      if (options.persistent) {
+      if (isOnDisk(tested)) {
         await engine.close();
         engine = await openEngine({ kind, path });
       }
@@ -286,105 +294,5 @@ export function engineSuite(
       await engine.close();
       for (const result of await Promise.allSettled(writes)) expect(result.status).toBe('fulfilled');
     });
-
-    test('any sequence of operations matches a sorted list model', async () => {
-      await fc.assert(
-        fc.asyncProperty(fc.array(step, { maxLength: 25 }), async (steps) => {
-          const folder = await mkdtemp(join(tmpdir(), 'kindred-engine-'));
-          let subject = await openEngine({ kind, path: folder });
-          const duplicate = new SortedListModel();
-          try {
-            for (const one of steps) {
-              if (one.kind === 'write') {
-                duplicate.apply(one.operations);
-                await subject.write(one.operations, { sync: one.sync });
-              } else if (one.kind === 'get') {
-                expect(plain(subject.get(one.key))).toEqual(plain(duplicate.get(one.key)));
-              } else if (one.kind === 'range') {
-                expect(await collect(subject.entries(one.range))).toEqual(duplicate.entries(one.range));
-              } else if (options.persistent) {
-                await subject.close();
-                subject = await openEngine({ kind, path: folder });
-              }
-            }
-            expect(await collect(subject.entries(all))).toEqual(duplicate.entries(all));
-          } finally {
-            await subject.close();
-            await rm(folder, { recursive: true, force: true });
-          }
-        }),
-        { numRuns: 40 },
-      );
-    });
-
-    if (options.persistent) persistenceSuite(kind, openEngine);
   });
-}
-
-type Step =
-  | { readonly kind: 'write'; readonly operations: readonly EngineOperation[]; readonly sync: boolean }
-  | { readonly kind: 'get'; readonly key: Uint8Array }
-  | {
-      readonly kind: 'range';
-      readonly range: KeyRange;
-    }
-  | { readonly kind: 'reopen' };
-
-/** Short keys, so that they collide, including the extreme byte values. */
-const key: fc.Arbitrary<Uint8Array> = fc
-  .array(fc.constantFrom(0, 1, 0x61, 0x7f, 0x80, 0xfe), { minLength: 1, maxLength: 3 })
-  .map((list) => Uint8Array.from(list));
-const value: fc.Arbitrary<Uint8Array> = fc.oneof(
-  fc.uint8Array({ maxLength: 20 }),
-  fc.integer({ min: 1000, max: 20_000 }).map((length) => new Uint8Array(length).fill(length & 255)),
-);
-const operation: fc.Arbitrary<EngineOperation> = fc.oneof(
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant('put' as const), key, value }) },
-  { weight: 1, arbitrary: fc.record({ kind: fc.constant('delete' as const), key }) },
-);
-const step: fc.Arbitrary<Step> = fc.oneof(
-  {
-    weight: 5,
-    arbitrary: fc.record({
-      kind: fc.constant('write' as const),
-      operations: fc.array(operation, { minLength: 1, maxLength: 12 }),
-      sync: fc.boolean(),
-    }),
-  },
-  { weight: 3, arbitrary: fc.record({ kind: fc.constant('get' as const), key }) },
-  {
-    weight: 3,
-    arbitrary: fc.record({
-      kind: fc.constant('range' as const),
-      range: fc.record(
-        { from: key, to: key, limit: fc.nat({ max: 5 }), reverse: fc.boolean() },
-        { requiredKeys: ['from', 'to'] },
-      ),
-    }),
-  },
-  { weight: 1, arbitrary: fc.record({ kind: fc.constant('reopen' as const) }) },
-);
-
-/** The reference model: a list that is sorted on every read. */
-class SortedListModel {
-  #entries: [Uint8Array, Uint8Array][] = [];
-
-  apply(operations: readonly EngineOperation[]): void {
-    for (const one of operations) {
-      this.#entries = this.#entries.filter(([existing]) => compareBytes(existing, one.key) !== 0);
-      if (one.kind === 'put') this.#entries.push([one.key, one.value]);
-    }
-  }
-
-  get(wanted: Uint8Array): Uint8Array | undefined {
-    return this.#entries.find(([existing]) => compareBytes(existing, wanted) === 0)?.[1];
-  }
-
-  entries(range: KeyRange): [number[], number[]][] {
-    return this.#entries
-      .filter(([existing]) => compareBytes(existing, range.from) >= 0 && compareBytes(existing, range.to) < 0)
-      .toSorted(([a], [b]) => compareBytes(a, b) * (range.reverse === true ? -1 : 1))
-      .slice(0, range.limit ?? this.#entries.length)
-      .map(([a, b]) => [[...a], [...b]]);
-  }
 }

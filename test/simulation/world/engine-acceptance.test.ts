@@ -26,9 +26,10 @@ afterAll(() => {
 });
 
 for (const kind of ['lsm', 'btree'] as const) {
-  engineSuite(
+  engineSuite({
+    name: kind,
     kind,
-    (options) => {
+    open: (options) => {
       let disk = disks.get(options.path);
       if (disk === undefined) {
         disk = new SimulatedDisk(world, { node: options.path, weather: calmDisk });
@@ -36,6 +37,5 @@ for (const kind of ['lsm', 'btree'] as const) {
       }
       return disk.engineFor(new EventOwner('process 1', 3))(options);
     },
-    { persistent: false },
-  );
+  });
 }

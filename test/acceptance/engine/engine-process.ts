@@ -3,13 +3,10 @@
  * With `hold`, it only keeps the store open.
  */
 
-import type { EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/engines/open-engine.ts';
-import { openApart } from './open-apart.ts';
+import { openDiskEngine } from './disk-engines.ts';
 
 export interface EngineProcessOrder {
-  readonly isApart: boolean;
-  readonly kind: EngineKind;
+  readonly name: string;
   readonly path: string;
   readonly task: 'hold' | 'write-synced' | 'write-buffered';
 }
@@ -17,8 +14,8 @@ export interface EngineProcessOrder {
 export type EngineProcessReport = { readonly open: true } | { readonly acknowledged: number };
 
 // Don't use once(), because this listener keeps the process alive while it holds the store.
-process.on('message', async ({ kind, path, task, isApart }: EngineProcessOrder) => {
-  const engine = await (isApart ? openApart : openEngine)({ kind, path });
+process.on('message', async ({ name, path, task }: EngineProcessOrder) => {
+  const engine = await openDiskEngine(name, path);
   process.send?.({ open: true } satisfies EngineProcessReport);
   if (task === 'hold') return;
   for (let number = 0; ; number++) {

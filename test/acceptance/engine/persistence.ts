@@ -5,15 +5,12 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { EngineError, type EngineKind, type OpenEngine } from '../../src/storage/engine.ts';
-import { bytes, collect, put, remove, text } from './engine-entries.ts';
+import { EngineError } from '../../../src/storage/engine.ts';
+import type { DiskEngine } from './disk-engines.ts';
+import { all, bytes, collect, put, remove, text } from './engine-entries.ts';
 import type { EngineProcessOrder, EngineProcessReport } from './engine-process.ts';
-import { openApart } from './open-apart.ts';
 
-const all = { from: Uint8Array.of(0), to: Uint8Array.of(0xff, 0xff, 0xff) };
-
-export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void {
-  const isApart = openEngine === openApart;
+export function persistenceTests({ name, kind, open: openEngine }: DiskEngine): void {
   let path: string;
   let child: ChildProcess | undefined;
 
@@ -42,7 +39,7 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
       let acknowledged = -1;
       for (let round = 0; round < 2; round++) {
         acknowledged = -1;
-        child = start({ kind, path, task, isApart });
+        child = start({ name, path, task });
         await new Promise<void>((resolve, reject) => {
           child?.on('message', (report: EngineProcessReport) => {
             if ('acknowledged' in report) acknowledged = report.acknowledged;
@@ -62,7 +59,7 @@ export function persistenceSuite(kind: EngineKind, openEngine: OpenEngine): void
   );
 
   test('rejects a second process with the path and the lock holder, until the holder is killed', async () => {
-    child = start({ kind, path, task: 'hold', isApart });
+    child = start({ name, path, task: 'hold' });
     await new Promise<void>((resolve, reject) => {
       child?.once('message', () => resolve());
       child?.once('exit', () => reject(new Error('the process exited unexpectedly')));

@@ -4,11 +4,11 @@
  */
 
 import { crc32 } from 'node:zlib';
-import { type PartitionId, partitionId } from '../../src/core/identity.ts';
-import { systemEnv } from '../../src/env/system-env.ts';
-import { EngineError, type EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/engines/open-engine.ts';
-import { RecordStore } from '../../src/storage/stores/record-store.ts';
+import { type PartitionId, partitionId } from '../../../src/core/identity.ts';
+import { systemEnv } from '../../../src/env/system-env.ts';
+import { EngineError } from '../../../src/storage/engine.ts';
+import { RecordStore } from '../../../src/storage/stores/record-store.ts';
+import { openDiskEngine } from './disk-engines.ts';
 
 export type WriterReport =
   | { readonly kind: 'acknowledged'; readonly number: number }
@@ -31,8 +31,8 @@ export function keyOf(number: number): Uint8Array {
   return Buffer.from(`bucket\0key-${number}`);
 }
 
-async function main(kind: EngineKind, path: string): Promise<void> {
-  const engine = await openEngine({ kind, path });
+async function main(name: string, path: string): Promise<void> {
+  const engine = await openDiskEngine(name, path);
   const store = new RecordStore({ engine, crc32, env: systemEnv() });
   let next = 0;
   await Promise.all(Array.from({ length: 8 }, () => writeUntilFailure(store, () => next++)));
@@ -76,5 +76,5 @@ function report(line: WriterReport): void {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 }
 
-const [kind, path] = process.argv.slice(2);
-if (import.meta.main) await main(kind as EngineKind, path as string);
+const [name, path] = process.argv.slice(2);
+if (import.meta.main) await main(name as string, path as string);

@@ -1,5 +1,5 @@
 /**
- * Tests both engines against real disk faults: a full file system, and an fsync that fails once. No write may be acknowledged after
+ * Tests an engine against real disk faults: a full file system, and an fsync that fails once. No write may be acknowledged after
  * the fault, and every write acknowledged before it must survive a reopen.
  */
 
@@ -10,17 +10,16 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { promisify } from 'node:util';
 import { crc32 } from 'node:zlib';
-import { describe, expect, test } from 'vitest';
-import { systemEnv } from '../../src/env/system-env.ts';
-import type { EngineKind } from '../../src/storage/engine.ts';
-import { openEngine } from '../../src/storage/engines/open-engine.ts';
-import { RecordStore } from '../../src/storage/stores/record-store.ts';
+import { expect, test } from 'vitest';
+import { systemEnv } from '../../../src/env/system-env.ts';
+import { RecordStore } from '../../../src/storage/stores/record-store.ts';
+import { type DiskEngine, openDiskEngine } from './disk-engines.ts';
 import { keyOf, recordOf, type WriterReport, writerPartition } from './faulty-disk-writer.ts';
 
 const run = promisify(execFile);
 const writer = join(import.meta.dirname, 'faulty-disk-writer.ts');
 
-describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
+export function writeFaultTests({ name }: DiskEngine): void {
   test('a full disk stops acknowledgments and loses no acknowledged write', async (context) => {
     const path = await mkdtemp(join(tmpdir(), 'kindred-full-disk-'));
     try {
@@ -32,10 +31,10 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
       try {
         const data = join(path, 'data');
         await mkdir(data);
-        const outcome = await runWriter([process.execPath, writer, kind, data]);
+        const outcome = await runWriter([process.execPath, writer, name, data]);
         expectFailStop(outcome, 'disk-full', 'Free up disk space');
         await run('mount', ['-o', 'remount,size=64m', path]);
-        await expectAcknowledged(kind, data, outcome.acknowledged);
+        await expectAcknowledged(name, data, outcome.acknowledged);
       } finally {
         await run('umount', [path]);
       }
@@ -57,14 +56,14 @@ describe.each(['lsm', 'btree'] as const)('%s', (kind) => {
       // success.
       const inject = `inject=${calls}:error=EIO:when=60`;
       const strace = ['strace', '-f', '-qq', '-o', '/dev/null', '-e', `trace=${calls}`, '-e', inject];
-      const outcome = await runWriter([...strace, process.execPath, writer, kind, path]);
+      const outcome = await runWriter([...strace, process.execPath, writer, name, path]);
       expectFailStop(outcome, 'io-error', 'Check the disk');
-      await expectAcknowledged(kind, path, outcome.acknowledged);
+      await expectAcknowledged(name, path, outcome.acknowledged);
     } finally {
       await rm(path, { recursive: true, force: true });
     }
   });
-});
+}
 
 interface WriterOutcome {
   readonly acknowledged: readonly number[];
@@ -110,11 +109,11 @@ function expectFailStop(
 }
 
 async function expectAcknowledged(
-  kind: EngineKind,
+  name: string,
   path: string,
   acknowledged: readonly number[],
 ): Promise<void> {
-  const engine = await openEngine({ kind, path });
+  const engine = await openDiskEngine(name, path);
   try {
     const store = new RecordStore({ engine, crc32, env: systemEnv() });
     for (const number of acknowledged) {
