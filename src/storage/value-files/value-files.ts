@@ -6,6 +6,8 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { planStorageDescriptors } from '../../config/descriptor-budget.ts';
+import { descriptorLimit } from '../../env/descriptor-limit.ts';
 import { syncDirectory } from '../data-directory/directories.ts';
 import { entryAt, entryHead } from './value-entry.ts';
 import type { ValuePlace } from './value-place.ts';
@@ -31,8 +33,6 @@ export class BrokenFileError extends Error {
   override readonly name = 'BrokenFileError';
 }
 
-/** The maximum number of files to keep open for reading. */
-const openMax = 256;
 /** The buffer sizes for scanning a file: `many` if its values are small, and `one` if they are large. Both fit the longest key. */
 const windowBytes = { many: 128 * 1024, one: 4 * 1024 };
 const suffix = '.values';
@@ -147,6 +147,7 @@ export class ValueFiles {
     if (known !== undefined) return known;
     if (!this.#sizes.has(file)) return undefined;
     const [oldest] = this.#open.keys();
+    const openMax = planStorageDescriptors(descriptorLimit()).valueFiles;
     if (this.#open.size >= openMax && oldest !== undefined) this.#close(oldest);
     const descriptor = openSync(this.#pathOf(file), 'r');
     this.#open.set(file, descriptor);
