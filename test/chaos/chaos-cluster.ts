@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { programVariable } from '../support/clusters/program.ts';
-import { RealNode, until } from '../support/clusters/real-cluster.ts';
+import { type NodeDifference, RealNode, until } from '../support/clusters/real-cluster.ts';
 import { workloadBuckets } from '../workload/workload-buckets.ts';
 import { type DiskKind, type LoopDisk, loopDisk, plainDisk, type SmallDisk, smallDisk } from './disks.ts';
 import type { ChaosNetwork } from './network.ts';
@@ -26,6 +26,8 @@ export interface ChaosClusterOptions {
   readonly disk: DiskKind;
   /** Additional settings for all nodes, in `--set` syntax, such as `hints.bytes_max=0`. */
   readonly settings?: readonly string[];
+  /** Flags and environment variables for all nodes. */
+  readonly profile?: Omit<NodeDifference, 'data'>;
   /** The checkout that the nodes run initially. Defaults to this one. */
   readonly checkout?: string;
   /** Configures members and buckets with a file, as most deployments do, instead of flags. */
@@ -81,7 +83,7 @@ export class ChaosCluster {
 
   async #make(agreement: readonly string[], checkout: string | undefined): Promise<RealNode> {
     const { network, directory } = this;
-    const { engine, disk: kind, settings = [] } = this.#options;
+    const { engine, disk: kind, settings = [], profile } = this.#options;
     const number = this.#nodes.length;
     const id = idOf(number);
     const disk = await makeDisk(directory, id, kind, { small: this.#smallDisks, loop: this.#loopDisks });
@@ -95,9 +97,11 @@ export class ChaosCluster {
       ...['--node', id, '--data', disk.data, '--engine', engine, '--cluster-id', CHAOS_CLUSTER_ID],
       ...['--set', `listen.host=${host}`, '--log-format', 'json'],
       ...settings.flatMap((setting) => ['--set', setting]),
+      ...(profile?.flags ?? []),
       ...agreement,
     ];
     const node = new RealNode(id, CHAOS_PORTS, disk.data, command, host);
+    node.environment = profile?.environment;
     if (checkout !== undefined) node.runsFrom(checkout);
     this.#nodes.push(node);
     return node;

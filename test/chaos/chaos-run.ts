@@ -7,6 +7,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { KeyHistory } from '../checkers/history.ts';
+import { AgingLoad, agedStore } from '../support/aged-store/aged-store.ts';
 import { until } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
@@ -73,10 +74,12 @@ export async function runChaos(directory: RunDirectory, options: ChaosRunOptions
       nodes,
       engine,
       disk: kind.disk,
+      profile: agedStore,
       buckets: [linearizableBucket],
     }),
   );
   const load = new ChaosLoad(cluster.nodes, { clusterId: CHAOS_CLUSTER_ID, random, linearizable: true });
+  const aging = new AgingLoad(cluster.nodes);
   const kills = new Kills(cluster);
   const wrong: string[] = [];
   const fullServiceMs: number[] = [];
@@ -87,6 +90,7 @@ export async function runChaos(directory: RunDirectory, options: ChaosRunOptions
   const stopProgress = reportProgress(load, say);
   let round = 0;
   try {
+    aging.start();
     while (round < rounds) {
       round++;
       say(`round ${round} of ${rounds}`);
@@ -113,11 +117,15 @@ export async function runChaos(directory: RunDirectory, options: ChaosRunOptions
   } finally {
     stopProgress();
     await kills.stop();
-    await load.stop();
+    await Promise.all([load.stop(), aging.stop()]);
   }
+  say(aging.summary);
   say('final reads at ALL through every node');
   const { evidence, ...findings } = await load.check();
-  const all = { ...findings, other: [...findings.other, ...wrong] };
+  const aged = await aging
+    .check(random.pick(cluster.nodes))
+    .catch((error) => [`the aging keys can't be read: ${error}`]);
+  const all = { ...findings, untrue: [...findings.untrue, ...aged], other: [...findings.other, ...wrong] };
   const result = {
     ...load.counts,
     ...all,

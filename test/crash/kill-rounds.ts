@@ -1,9 +1,10 @@
 /**
- * Runs rounds of kill -9 under load against real processes and disks. Each round kills one node and then all of them. Afterward,
+ * Runs rounds of kill -9 under load against real processes and aged stores. Each round kills one node and then all of them. Afterward,
  * every acknowledged write must exist, and no write that was reported as not applied may exist.
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import { AgingLoad, agedStore } from '../support/aged-store/aged-store.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
@@ -31,12 +32,14 @@ export async function runKillRounds(options: KillRoundsOptions): Promise<KillRou
   const { engine, rounds, seed, acknowledged, onRound } = options;
   const random = new SeededRandom(seed);
   const startedMs = performance.now();
-  await using cluster = await RealCluster.start({ engine });
+  await using cluster = await RealCluster.start({ engine, of: () => agedStore });
   const { nodes } = cluster;
   const load = new CrashWorkload(nodes, { writers: 24, keysPerWriter: 4 });
+  await using aging = new AgingLoad(nodes);
   const wrong: string[] = [];
   for (let round = 1; round <= rounds && wrong.length === 0; round++) {
     load.start();
+    aging.start();
     await acknowledgedMore(load, random.between(1, acknowledged));
     const victim = random.pick(nodes);
     await victim.kill('SIGKILL');
@@ -47,14 +50,15 @@ export async function runKillRounds(options: KillRoundsOptions): Promise<KillRou
     await acknowledgedMore(load, random.between(1, acknowledged));
 
     await Promise.all(nodes.map((node) => node.kill('SIGKILL')));
-    await load.stop();
+    await Promise.all([load.stop(), aging.stop()]);
     for (const node of nodes) node.start();
     await cluster.ready();
     wrong.push(...(await load.check(random.pick(nodes), ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM)));
+    wrong.push(...(await aging.check(random.pick(nodes))));
     if (round === rounds) wrong.push(...(await checkAtAll(load, nodes)));
     const seconds = Math.round((performance.now() - startedMs) / 1000);
     onRound?.(
-      `${engine}: round ${round} of ${rounds}, ${load.counts.acknowledged} acknowledged, ${seconds} s` +
+      `${engine}: round ${round} of ${rounds}, ${load.counts.acknowledged} acknowledged, ${aging.summary}, ${seconds} s` +
         (wrong.length === 0 ? '' : `: ${wrong.length} VIOLATIONS`),
     );
   }

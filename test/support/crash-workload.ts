@@ -6,11 +6,14 @@
  * all smaller values that were acknowledged before it was sent.
  */
 
+import { randomBytes } from 'node:crypto';
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
 import {
   ConsistencyLevel,
   Durability,
   type ErrorDetail,
+  type Key,
+  type Version,
   WriteOutcome,
 } from '../../src/gen/kindred/v1/types.ts';
 import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
@@ -19,10 +22,13 @@ import type { RealNode } from './clusters/real-cluster.ts';
 export interface WorkloadOptions {
   readonly writers: number;
   readonly keysPerWriter: number;
+  /** The number of consecutive writes to a key before a writer moves to its next key. Defaults to 1. */
+  readonly writesPerKey?: number;
+  readonly group?: Uint8Array;
   readonly durability?: Durability;
   /** Defaults to QUORUM. */
   readonly consistency?: ConsistencyLevel;
-  /** The size to which values are padded. Defaults to no padding. */
+  /** The size to which values are padded with random bytes. Defaults to no padding. */
   readonly valueBytes?: number;
   /** A key prefix that separates workloads on the same cluster. */
   readonly prefix?: string;
@@ -56,6 +62,8 @@ export class CrashWorkload {
   readonly #histories: KeyHistory[] = [];
   /** For each node, the number of acknowledged writes sent through it since the last `mark`. */
   readonly #sinceMark = new Map<string, number>();
+  /** The number of writes that each writer has sent. After a restart, a writer continues with its next key. */
+  readonly #sent: number[] = [];
   #mark = 0;
   #stopping = false;
   #running: Promise<unknown> = Promise.resolve();
@@ -78,13 +86,14 @@ export class CrashWorkload {
 
   start(): void {
     this.#stopping = false;
-    const { writers, keysPerWriter } = this.#options;
+    const { writers, keysPerWriter, writesPerKey = 1 } = this.#options;
     this.#running = Promise.all(
       Array.from({ length: writers }, async (_, writer) => {
-        for (let turn = 0; !this.#stopping; turn++) {
-          const history = this.#histories[writer * keysPerWriter + (turn % keysPerWriter)] as KeyHistory;
+        for (let sent = this.#sent[writer] ?? 0; !this.#stopping; this.#sent[writer] = ++sent) {
+          const index = Math.floor(sent / writesPerKey) % keysPerWriter;
+          const history = this.#histories[writer * keysPerWriter + index] as KeyHistory;
           // Rotate through all nodes, alive or not, like a client with a list of addresses.
-          await this.#write(this.#nodes[(writer + turn) % this.#nodes.length] as RealNode, history);
+          await this.#write(this.#nodes[(writer + sent) % this.#nodes.length] as RealNode, history);
         }
       }),
     );
@@ -111,21 +120,50 @@ export class CrashWorkload {
     const wrong: string[] = [...this.contractViolations];
     for (let from = 0; from < this.#histories.length; from += readsAtOnce) {
       const some = this.#histories.slice(from, from + readsAtOnce);
-      wrong.push(...(await Promise.all(some.map((history) => wrongWith(history, node, level)))).flat());
+      wrong.push(...(await Promise.all(some.map((history) => this.#checkKey(history, node, level)))).flat());
     }
     return wrong;
+  }
+
+  async #checkKey(history: KeyHistory, node: RealNode, level: ConsistencyLevel): Promise<readonly string[]> {
+    const { acknowledged } = history;
+    const { versions } = await node.keyValue.get(
+      { key: this.#keyOf(history), options: { strength: { $case: 'consistency', value: level } } },
+      { signal: AbortSignal.timeout(10_000) },
+    );
+    return wrongWith(history, acknowledged, versions);
+  }
+
+  /** Like `check`, for a scan or an export of the workload's group that starts when it is first read. The writers may be running. */
+  async checkListing(
+    listing: AsyncIterable<readonly [Key | undefined, readonly Version[]]>,
+  ): Promise<readonly string[]> {
+    const before = this.#histories.map((history) => [history, history.acknowledged] as const);
+    const listed = new Map<string, readonly Version[]>();
+    for await (const [key, versions] of listing)
+      listed.set(Buffer.from(key?.groupKey ?? []).toString(), versions);
+    return before.flatMap(([history, acknowledged]) =>
+      wrongWith(history, acknowledged, listed.get(Buffer.from(history.key).toString()) ?? []),
+    );
+  }
+
+  #keyOf({ key }: KeyHistory): Partial<Key> {
+    const { group } = this.#options;
+    return group === undefined ? { key } : { group, groupKey: key };
   }
 
   async #write(node: RealNode, history: KeyHistory): Promise<void> {
     const value = history.next++;
     const mark = this.#mark;
     const { durability, valueBytes = 0 } = this.#options;
+    const number = Buffer.from(`${value} `);
+    const data = Buffer.concat([number, randomBytes(Math.max(0, valueBytes - number.length))]);
     let detail: ErrorDetail | undefined;
     try {
       const response = await node.keyValue.put(
         {
-          key: { bucket: '', key: history.key },
-          value: { data: Buffer.from(`${value} `.padEnd(valueBytes, '.')), contentType: '', metadata: {} },
+          key: this.#keyOf(history),
+          value: { data, contentType: '', metadata: {} },
           causality: history.context.length > 0 ? { $case: 'context', value: history.context } : undefined,
           options: {
             strength: { $case: 'consistency', value: this.#options.consistency ?? quorum },
@@ -168,21 +206,18 @@ export class CrashWorkload {
   }
 }
 
-async function wrongWith(history: KeyHistory, node: RealNode, level: ConsistencyLevel): Promise<string[]> {
+/** `acknowledged` is the highest value that was acknowledged before the read began. */
+function wrongWith(history: KeyHistory, acknowledged: number, versions: readonly Version[]): string[] {
   const wrong: string[] = [];
-  const response = await node.keyValue.get(
-    { key: { key: history.key }, options: { strength: { $case: 'consistency', value: level } } },
-    { signal: AbortSignal.timeout(10_000) },
-  );
-  const values = response.versions.map((version) =>
+  const values = versions.map((version) =>
     version.body?.$case === 'value'
-      ? Number.parseInt(Buffer.from(version.body.value.data).toString(), 10)
+      ? Number.parseInt(Buffer.from(version.body.value.data.subarray(0, 16)).toString(), 10)
       : -1,
   );
   const name = Buffer.from(history.key).toString();
   const greatest = Math.max(0, ...values);
-  if (greatest < history.acknowledged) {
-    wrong.push(`${name}: ${history.acknowledged} was acknowledged, read ${JSON.stringify(values)}`);
+  if (greatest < acknowledged) {
+    wrong.push(`${name}: ${acknowledged} was acknowledged, read ${JSON.stringify(values)}`);
   }
   for (const value of values) {
     if (history.notApplied.has(value))
