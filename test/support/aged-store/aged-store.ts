@@ -36,7 +36,7 @@ export class AgingLoad {
   readonly writes: CrashWorkload;
   readonly #nodes: readonly RealNode[];
   readonly #wrong: string[] = [];
-  #stop = new AbortController();
+  #stopping = new AbortController();
   #listing: Promise<void> = Promise.resolve();
 
   constructor(nodes: readonly RealNode[]) {
@@ -56,13 +56,13 @@ export class AgingLoad {
   }
 
   start(): void {
-    this.#stop = new AbortController();
+    this.#stopping = new AbortController();
     this.writes.start();
-    this.#listing = this.#listUntil(this.#stop.signal);
+    this.#listing = this.#listUntil(this.#stopping.signal);
   }
 
   async stop(): Promise<void> {
-    this.#stop.abort();
+    this.#stopping.abort();
     await Promise.all([this.writes.stop(), this.#listing]);
   }
 

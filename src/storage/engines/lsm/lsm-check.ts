@@ -15,7 +15,6 @@ import { tableCorruption } from './lsm-table.ts';
 /** The files that LevelDB will read when it opens the database. */
 export interface LsmFiles {
   readonly tables: readonly LiveTable[];
-  readonly logNames: readonly string[];
   /** True if LevelDB must create the store. */
   readonly isNew: boolean;
   /** True if the end of a log or of the manifest was unreadable and is discarded. */
@@ -32,7 +31,7 @@ export async function checkLsmFiles(
   const names = new Set(pathExists(folder) ? await readdir(folder) : []);
   if (await isNeverOpened(folder, names)) {
     await rm(join(folder, 'CURRENT'), { force: true });
-    return { tables: [], logNames: [], isNew: true, tailDropped: false, logs: [] };
+    return { tables: [], isNew: true, tailDropped: false, logs: [] };
   }
   if (!names.has('CURRENT')) throw corruptError(folder, 'data files exist but the CURRENT file is missing');
   const current = /^(MANIFEST-\d+)\n$/.exec(await readFile(join(folder, 'CURRENT'), 'latin1'))?.[1];
@@ -78,7 +77,7 @@ export async function checkLsmFiles(
   // LevelDB rejects a manifest whose last edit has an unwritten page. All files from before that edit exist, so it can be dropped.
   if (manifest.state !== 'whole') await truncate(join(folder, current), manifest.end);
   logs.sort((a, b) => a.number - b.number);
-  return { tables: [...live.tables.values()], logNames, isNew: false, tailDropped, logs };
+  return { tables: [...live.tables.values()], isNew: false, tailDropped, logs };
 }
 
 /**

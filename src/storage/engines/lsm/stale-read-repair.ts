@@ -5,16 +5,15 @@
  * file, which earlier releases don't update. The repair therefore runs once per upgrade, and runs again after a rollback.
  */
 
-import { existsSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
 import { mapKeyOf } from '../../../core/bytes.ts';
+import { pathExists } from '../../data-directory/directories.ts';
 import type { EngineOperation, StaleReadRepair } from '../../engine.ts';
 import { engineError } from '../engine-failure.ts';
 import type { LsmFiles } from './lsm-check.ts';
-import { readLog } from './lsm-log.ts';
-import { Reader } from './lsm-table.ts';
+import { operationsIn } from './lsm-recovery.ts';
 import { findMisorderedKeys } from './misordered-keys.ts';
 
 const markerName = 'REPAIRED';
@@ -25,17 +24,15 @@ const markerName = 'REPAIRED';
  */
 export async function planRepair(
   folder: string,
-  { tables, logNames }: LsmFiles,
+  { tables, logs }: LsmFiles,
 ): Promise<readonly EngineOperation[] | undefined> {
   const textOf = async (name: string): Promise<string | undefined> =>
-    existsSync(join(folder, name)) ? await readFile(join(folder, name), 'latin1') : undefined;
+    pathExists(join(folder, name)) ? await readFile(join(folder, name), 'latin1') : undefined;
   if (tables.length === 0 || (await textOf(markerName)) === (await textOf('CURRENT'))) return undefined;
   const rewrites = await findMisorderedKeys(folder, tables);
   // A write in a log is newer than every table, so it already hides the misordered versions.
-  for (const name of logNames) {
-    for (const batch of readLog(await readFile(join(folder, name))).entries)
-      for (const key of keysIn(batch)) rewrites.delete(mapKeyOf(key));
-  }
+  for (const batch of logs.flatMap(({ batches }) => batches))
+    for (const [key] of operationsIn(batch)) rewrites.delete(mapKeyOf(key));
   return [...rewrites.values()];
 }
 
@@ -63,16 +60,5 @@ async function markRepaired(folder: string): Promise<void> {
     await writeFile(join(folder, markerName), await readFile(join(folder, 'CURRENT')));
   } catch (cause) {
     throw engineError(cause, 'writing to', folder);
-  }
-}
-
-/** Format: leveldb db/write_batch.cc. */
-function* keysIn(batch: Uint8Array): Iterable<Uint8Array> {
-  const headerLength = 12;
-  const reader = new Reader(batch.subarray(headerLength));
-  while (!reader.atEnd) {
-    const isPut = reader.varint() === 1;
-    yield reader.take(reader.varint() ?? 0);
-    if (isPut) reader.take(reader.varint() ?? 0);
   }
 }
