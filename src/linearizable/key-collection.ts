@@ -65,7 +65,13 @@ export class KeyCollection {
     };
     function* collectKey(led: Leadership, ledKey: LedKey): Asking<boolean> {
       // Read the key first, because a read replaces an expired value with a tombstone.
-      const { kind } = yield* serveRequest(led, ledKey, readRequest, leaders.clockOf(key));
+      const { kind } = yield* serveRequest(
+        led,
+        ledKey,
+        readRequest,
+        leaders.clockOf(key),
+        leaders.historyOf(key),
+      );
       return kind === 'unchanged' && (yield* collectDeletion(led, ledKey, mayCollect));
     }
     await place.execute(lead, key, collectKey, env.clock.monotonicMs() + collectMsMax);

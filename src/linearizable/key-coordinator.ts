@@ -264,7 +264,7 @@ export class KeyCoordinator implements KeyOperations {
     if (!(lead instanceof Leadership)) return { kind: 'not-leading', leader: lead };
     const progress: RequestProgress = { acked: 0, hasReachedMajority: false, span };
     const serve = (round: Leadership, ledKey: LedKey): Asking<ServedRequest> =>
-      serveRequest(round, ledKey, request, leaders.clockOf(key));
+      serveRequest(round, ledKey, request, leaders.clockOf(key), leaders.historyOf(key));
     let served: ServedRequest;
     try {
       served = await partition.execute(lead, key, serve, deadlineMs, progress);

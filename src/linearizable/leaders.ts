@@ -4,6 +4,7 @@ import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { ExpiryClock } from '../core/linearizable/expiry.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
+import type { OwnHistory } from '../core/linearizable/recall.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -74,6 +75,10 @@ export class Leaders implements BackgroundService {
         return ageMs ?? 0;
       },
     };
+  }
+
+  historyOf(key: AskedKey): OwnHistory {
+    return this.#deps.records.historyOf(key);
   }
 
   /** The number of partitions that this node leads. */

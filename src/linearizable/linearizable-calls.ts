@@ -4,6 +4,7 @@ import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import { idLength } from '../core/linearizable/applied-requests.ts';
 import { type KnownLeader, NotLeadingError } from '../core/linearizable/leadership.ts';
 import type {
   AskedKey,
@@ -128,7 +129,9 @@ function queryOf(
       return { kind: 'promise', round, leader };
     }
     case AskOwner_Step.STEP_SHOW:
-      return { kind: 'show', round, isStampEnough: call.stampOnly };
+      if (call.recalls !== undefined && call.recalls.length !== idLength)
+        throw new MalformedError(`a request ID hash must be ${idLength} bytes long`);
+      return { kind: 'show', round, isStampEnough: call.stampOnly, recalls: call.recalls };
     case AskOwner_Step.STEP_STORE:
       return { kind: 'store', record, mends };
     case AskOwner_Step.STEP_REMOVE:
@@ -146,7 +149,8 @@ function responseMessage(reply: OwnerReply): OwnerAnswer {
   switch (reply.kind) {
     case 'done': {
       const { stamp, floor, record = nothing } = reply;
-      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record };
+      const history = reply.history && { found: reply.history.found, gaps: [...reply.history.gaps] };
+      return { ...emptyResponse, kind: OwnerAnswer_Kind.KIND_DONE, stamp, floor, record, history };
     }
     case 'refused': {
       const { round, leader } = reply;

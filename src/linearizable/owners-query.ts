@@ -37,6 +37,8 @@ export interface OwnersQueryOptions {
   readonly groups: OwnerGroups;
   /** The kind of quorum to wait for. See `hasEnough`. */
   readonly needs: Exclude<OwnersCall['kind'], 'wait'>;
+  /** Ends the query before it has the quorum that `needs` specifies. */
+  readonly isEnough?: ((shown: readonly ShownState[]) => boolean) | undefined;
   readonly queryOf: (store: number) => AskedOwner['query'];
   readonly deadlineMs: number;
   /** Called when an acceptor rejects the request because it has promised a higher ballot, even after the query has ended. */
@@ -166,8 +168,9 @@ export class OwnersQuery {
     if (state === undefined) return;
     this.#shown.push(state);
     this.#responded.push(owner);
-    const { needs, groups } = this.#options;
-    if (this.#done !== undefined && hasEnough(needs, groups, (store) => this.#responded.includes(store)))
+    if (this.#done === undefined) return;
+    const { needs, groups, isEnough } = this.#options;
+    if (hasEnough(needs, groups, (store) => this.#responded.includes(store)) || isEnough?.(this.#shown))
       this.#end(this.#shown);
   }
 
@@ -181,14 +184,17 @@ export class OwnersQuery {
     if (done === undefined) return;
     this.#done = undefined;
     this.#parts.queries.delete(this);
-    done(shown);
+    done(this.#options.needs === 'recall' ? [...this.#shown] : shown);
   }
 }
 
 /** Decodes a response. Returns `undefined` if the record was corrupted in transit (the sender verifies it before sending). */
-export function shownState(owner: number, { stamp, floor, record }: DoneResponse): ShownState | undefined {
+export function shownState(
+  owner: number,
+  { stamp, floor, record, history }: DoneResponse,
+): ShownState | undefined {
   try {
-    return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32) };
+    return { owner, stamp, floor, record: record && decodeLinearizableRecord(record, crc32), history };
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
     return undefined;

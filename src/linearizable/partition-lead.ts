@@ -9,6 +9,7 @@ import { encodeLinearizableRecord } from '../core/linearizable/linearizable-reco
 import { areSameGroups, isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey, AskedOwner } from '../core/linearizable/owner-query.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
+import type { OwnHistory } from '../core/linearizable/recall.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
@@ -40,6 +41,7 @@ export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
     own(key: AskedKey): LinearizableRecord | undefined;
     /** See `LinearizableRecords.ageMs`. Throws EngineError. */
     ageMs(key: AskedKey, record: LinearizableRecord): number | undefined;
+    historyOf(key: AskedKey): OwnHistory;
   };
   readonly disk: { readonly queuedBytes: number };
   readonly storeRebuild: { readonly isCopying: boolean };
@@ -271,14 +273,14 @@ export class PartitionLead {
   }
 
   #ask(
-    { key, groups, needs, queryOf, deadlineMs, onRejected }: Query,
+    { key, groups, needs, isEnough, queryOf, deadlineMs, onRejected }: Query,
     done: (shown: Shown) => void,
     progress?: RequestProgress,
   ): void {
     const lead = this.#lead;
     const { clock, onCorrupt, onWaiting } = this.#parts;
-    // `compare` and `remove` wait for every acceptor, and one slow acceptor doesn't mean that the majority is lost.
-    const needsMajority = needs !== 'compare' && needs !== 'remove';
+    // These calls wait for every acceptor, and one slow acceptor doesn't mean that the majority is lost.
+    const needsMajority = needs !== 'compare' && needs !== 'recall' && needs !== 'remove';
     if (needsMajority) this.#waiting++;
     if (needsMajority && this.#waiting === 1) {
       this.#waitingSinceMs = clock.monotonicMs();
@@ -291,6 +293,7 @@ export class PartitionLead {
         key,
         groups,
         needs,
+        isEnough,
         queryOf,
         deadlineMs,
         span: progress?.span,
@@ -306,7 +309,7 @@ export class PartitionLead {
       },
       (shown) => {
         if (needsMajority) this.#waiting--;
-        if (shown !== undefined) this.#waitingSinceMs = clock.monotonicMs();
+        if (shown !== undefined && needs !== 'recall') this.#waitingSinceMs = clock.monotonicMs();
         if (progress !== undefined) {
           progress.acked = asked.responses;
           progress.hasReachedMajority = asked.hasReachedMajority;
@@ -347,14 +350,22 @@ export class PartitionLead {
       return;
     }
     const query = queriesOf(call, lead.round);
+    const asked = { key, groups: lead.groups, needs: call.kind, queryOf: query, deadlineMs };
     this.#ask(
-      { key, groups: lead.groups, needs: call.kind, queryOf: query, deadlineMs },
+      call.kind === 'recall'
+        ? { ...asked, isEnough: call.isEnough, deadlineMs: this.#halfwayTo(deadlineMs) }
+        : asked,
       (shown) => {
         // A write that a majority has stored is committed, even if the term has since ended.
         goOn(call.kind === 'write' || this.present === lead ? shown : undefined);
       },
       progress,
     );
+  }
+
+  /** Returns the deadline of a query whose request must still have time to write if an acceptor hangs. */
+  #halfwayTo(deadlineMs: number): number {
+    return (this.#parts.clock.monotonicMs() + deadlineMs) / 2;
   }
 }
 
@@ -377,6 +388,8 @@ function queriesOf(
     case 'confirm':
     case 'compare':
       return () => ({ kind: 'show', round, isStampEnough: true });
+    case 'recall':
+      return () => ({ kind: 'show', round, isStampEnough: false, recalls: call.id });
     case 'write': {
       const { mends } = call;
       const record = encodeLinearizableRecord(call.record, crc32);

@@ -55,8 +55,8 @@ function callOf({
       return { ...unsaid, ...asked, ...whose, step: AskOwner_Step.STEP_PROMISE };
     }
     case 'show': {
-      const { round, isStampEnough: stampOnly } = query;
-      return { ...unsaid, step: AskOwner_Step.STEP_SHOW, store, key, round, stampOnly };
+      const { round, isStampEnough: stampOnly, recalls } = query;
+      return { ...unsaid, step: AskOwner_Step.STEP_SHOW, store, key, round, stampOnly, recalls };
     }
     case 'store': {
       const { record, mends } = query;
@@ -91,10 +91,10 @@ function responseOf(outcome: RequestOutcome<'askOwner'>): AskedResponse {
 }
 
 function replyOf(response: OwnerAnswer): AskedResponse {
-  const { kind, stamp, record, floor, round, damage: corruption } = response;
+  const { kind, stamp, record, floor, round, damage: corruption, history } = response;
   switch (kind) {
     case OwnerAnswer_Kind.KIND_DONE:
-      return { kind: 'done', stamp, floor, record: record.length === 0 ? undefined : record };
+      return { kind: 'done', stamp, floor, record: record.length === 0 ? undefined : record, history };
     case OwnerAnswer_Kind.KIND_REFUSED:
       return { kind: 'refused', round, leader: leaderOf(response) };
     case OwnerAnswer_Kind.KIND_DAMAGED:

@@ -81,6 +81,7 @@ const callBody: fc.Arbitrary<CallBody> = fc.oneof(
       partition: small,
       leaderStore: id,
       leaderProcess: id,
+      recalls: fc.option(fc.uint8Array({ minLength: 8, maxLength: 8 }), { nil: undefined }),
     })
     .map((value) => ({ $case: 'askOwner' as const, value })),
   fc
@@ -152,6 +153,13 @@ const replyBody: fc.Arbitrary<ReplyBody> = fc.oneof(
       leaderStore: id,
       leaderProcess: id,
       damage: id,
+      history: fc.option(
+        fc.record({
+          found: fc.option(fc.record({ body: small, stamp: id }), { nil: undefined }),
+          gaps: fc.array(fc.record({ after: id, upTo: id, isExpired: flag }), { maxLength: 32 }),
+        }),
+        { nil: undefined },
+      ),
     })
     .map((value) => ({ $case: 'ownerAnswer' as const, value })),
   fc

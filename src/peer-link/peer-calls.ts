@@ -20,6 +20,7 @@ import {
   FollowedChanges,
   FoundWrite,
   HintKept,
+  HistoryLookup,
   LeafEntries,
   ListLeaf,
   MapVote,
@@ -265,8 +266,9 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
   },
   askOwner: {
     field: 15,
-    bytesMax: ({ key, record }) => key.byteLength + record.byteLength + 64,
+    bytesMax: ({ key, record }) => key.byteLength + record.byteLength + 80,
     write: (frame, call) => {
+      if (call.recalls !== undefined) frame.bytes(14, call.recalls);
       frame.fixed(13, call.leaderProcess);
       frame.fixed(12, call.leaderStore);
       frame.number(11, call.partition);
@@ -284,8 +286,14 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     reply: {
       name: 'ownerAnswer',
       field: 15,
-      bytesMax: ({ record }) => record.byteLength + 48,
+      bytesMax: ({ record, history }) =>
+        record.byteLength + 48 + (history === undefined ? 0 : 24 * (history.gaps.length + 1)),
       write: (frame, response) => {
+        if (response.history !== undefined) {
+          const end = frame.at;
+          encodedBy(HistoryLookup)(frame, response.history);
+          frame.close(9, end);
+        }
         frame.fixed(8, response.damage);
         frame.fixed(7, response.leaderProcess);
         frame.fixed(6, response.leaderStore);

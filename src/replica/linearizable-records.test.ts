@@ -13,6 +13,7 @@ import { GroupCommit } from '../storage/engines/group-commit.ts';
 import { linearizableFormat } from '../storage/stores/identity-format.ts';
 import { openPromiseStore } from '../storage/stores/promise-store.ts';
 import { RecordStore } from '../storage/stores/record-store.ts';
+import { openRequestStore } from '../storage/stores/request-store.ts';
 import { LinearizableRecords } from './linearizable-records.ts';
 import { type NewestRecord, PendingRecords } from './pending-records.ts';
 import { RecordCache } from './record-cache.ts';
@@ -28,6 +29,7 @@ async function openOwner(roundsFrom: () => number = () => 0): Promise<Linearizab
   return new LinearizableRecords({
     pending,
     promises,
+    requests: await openRequestStore({ ...shared, running: { now: () => 0 } }),
     crc32,
     roundsFrom,
     ageMs: () => 0,
@@ -111,6 +113,7 @@ function ownerAfterReadErrors() {
       take: async () => {},
     },
     promises: { get: () => noPromise, storing: () => undefined, put: async () => {} },
+    requests: { has: () => false, lookUp: () => ({ found: undefined, gaps: [] }), add: () => {} },
     ...{ crc32, roundsFrom: () => 0, ageMs: () => 0, startedAtMicros: 1 },
   });
   const store = (name: string, counter: number) =>

@@ -13,6 +13,7 @@ import {
   type OwnerCall,
   type OwnerResponse,
 } from '../core/linearizable/acceptor.ts';
+import { findRequest, requestsMax } from '../core/linearizable/applied-requests.ts';
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import {
   decodeLinearizableRecord,
@@ -26,14 +27,18 @@ import {
   withFloor,
   withRound,
 } from '../core/linearizable/partition-promise.ts';
+import type { OwnHistory } from '../core/linearizable/recall.ts';
+import { historyChange, unreadableHistory } from '../core/linearizable/request-history.ts';
 import { revisionFloor } from '../core/linearizable/revision-floor.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { PromiseStore } from '../storage/stores/promise-store.ts';
+import type { RequestStore } from '../storage/stores/request-store.ts';
 import type { NewestRecord, PendingRecords } from './pending-records.ts';
 
 export interface LinearizableRecordsDependencies {
   readonly pending: Pick<PendingRecords, 'newest' | 'write' | 'take'>;
   readonly promises: Pick<PromiseStore, 'get' | 'storing' | 'put'>;
+  readonly requests: Pick<RequestStore, 'has' | 'lookUp' | 'add'>;
   readonly crc32: (bytes: Uint8Array) => number;
   /** Returns the lower bound on ballots. Leaders must use a higher ballot. See `ClusterMap`. */
   readonly roundsFrom: () => number;
@@ -82,7 +87,10 @@ export class LinearizableRecords {
     const record = query.kind === 'store' ? query.record : undefined;
     const { outcome, stored } = this.#decide(key, newest, call, record);
     const isWanted = query.kind === 'show' && !query.isStampEnough;
-    return { outcome: this.#replyOf(key, outcome, newest, isWanted), stored };
+    const reply = this.#replyOf(key, outcome, newest, isWanted);
+    if (query.kind !== 'show' || query.recalls === undefined || reply.kind !== 'done')
+      return { outcome: reply, stored };
+    return { outcome: { ...reply, history: this.#deps.requests.lookUp(key, query.recalls) }, stored };
   }
 
   /**
@@ -106,11 +114,16 @@ export class LinearizableRecords {
     call: OwnerCall,
     record: Uint8Array | undefined,
   ): Queued<OwnerResponse> {
-    const { pending, promises } = this.#deps;
+    const { pending, promises, requests } = this.#deps;
     const before = promises.get(key);
     const { response, promise, change } = handleCall(before, this.#heldOf(key.recordKey, newest), call);
     // Queue the Paxos promise before the record, so that a crash can't leave the record on disk without the promise.
     if (promise !== before) void this.#keep(key, promise);
+    if (change !== undefined)
+      requests.add(
+        key,
+        historyChange(decoded(newest), record && decodeLinearizableRecord(record), requestsMax),
+      );
     let stored = newest.kind === 'damaged' ? undefined : newest.stored;
     if (change === 'store' && record !== undefined) {
       // Copy the bytes, because they belong to a network frame and the record may be cached.
@@ -130,6 +143,22 @@ export class LinearizableRecords {
     if (newest.kind !== 'found') return undefined;
     requireLinearizable(newest.bytes);
     return decodeLinearizableRecord(newest.bytes);
+  }
+
+  historyOf(key: AskedKey): OwnHistory {
+    const { pending, requests } = this.#deps;
+    return {
+      has: (id) => {
+        const record = this.own(key);
+        const isListed = record !== undefined && findRequest(record.requests, { id }).kind !== 'unseen';
+        return isListed || requests.has(key, id);
+      },
+      show: (id) => {
+        const record = decoded(pending.newest(key));
+        if (record === 'damaged') return { record: undefined, history: unreadableHistory };
+        return { record, history: requests.lookUp(key, id) };
+      },
+    };
   }
 
   /** Returns how long this store has held an expiring record, or `undefined` if it doesn't hold that version. */
@@ -208,6 +237,11 @@ export class LinearizableRecords {
     const floor = Math.max(collected, revisionFloor(this.#deps.roundsFrom()));
     return { kind: 'done', stamp, floor, record: isWanted ? bytes : undefined };
   }
+}
+
+function decoded(newest: NewestRecord): LinearizableRecord | 'damaged' | undefined {
+  if (newest.kind === 'found') return decodeLinearizableRecord(newest.bytes);
+  return newest.kind === 'damaged' ? 'damaged' : undefined;
 }
 
 function rejectionOf({ round, leader }: PartitionPromise): OwnerReply {

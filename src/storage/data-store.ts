@@ -13,6 +13,7 @@ import { IdentityError, type IdentityOptions, valueFilesFormat } from './stores/
 import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './stores/promise-store.ts';
 import { RecordStore } from './stores/record-store.ts';
+import { openRequestStore, type RequestStore } from './stores/request-store.ts';
 import { openTombstoneStore, type TombstoneStore } from './stores/tombstone-store.ts';
 import { TreeStore } from './stores/tree-store.ts';
 
@@ -43,6 +44,7 @@ export interface DataStore {
   readonly tombstones: TombstoneStore;
   readonly comparisons: ExchangeStore;
   readonly promises: PromiseStore;
+  readonly requests: RequestStore;
   /** The path to which an outdated data directory was moved at startup. If this is set, the store is new and empty. */
   readonly quarantinedAt: string | undefined;
   /** True if a torn batch at the end of the log was dropped at startup. See `StorageEngine.tailDropped`. */
@@ -121,6 +123,7 @@ async function openStores(
   if (largeBytes !== undefined)
     commit.beforeValueOf(largeBytes, () => identity.adoptLocalFormat(valueFilesFormat));
   const promises = await openPromiseStore(shared, identity.format);
+  const requests = await openRequestStore({ ...shared, running: identity.running });
   const records = new RecordStore(shared);
   const hints = await openHintStore(shared, { bytesMax: options.hintBytesMax });
   const tombstones = await openTombstoneStore(shared);
@@ -139,6 +142,7 @@ async function openStores(
     tombstones,
     comparisons: new ExchangeStore(shared),
     promises,
+    requests,
     quarantinedAt,
     tailDropped: engine.tailDropped,
     misorderedKeys: engine.staleReadRepair?.keys,
@@ -161,6 +165,7 @@ async function openStores(
     },
     sizeBytes: () => engine.sizeBytes(),
     async close() {
+      await requests.close();
       // Record a clean shutdown. At the next start, this proves that every dot sent to a peer also reached the local disk.
       try {
         await identity.endCleanly();

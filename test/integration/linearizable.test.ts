@@ -18,7 +18,7 @@ const key = { bucket: 'locks', key: Buffer.from('k') };
 const absent = { test: { $case: 'absent', value: true } } as const;
 
 async function start(): Promise<readonly KeyValueServiceClient[]> {
-  cluster = await startLocalNodes(3, { buckets });
+  cluster = await startLocalNodes(3, { buckets, http: { api: true } });
   return cluster.nodes.map(({ clients }) => retryingClient(clients));
 }
 
@@ -165,4 +165,20 @@ test('batches support conditions, and leave the replicas identical', async () =>
     .toMatchObject({ sampled: 50, divergent: 0, unknown: 0 });
   const { merged } = await diagnostic.inspectKey({ key: keys[0], includeData: true });
   expect(merged).toMatchObject([{ body: { value: { data: Buffer.from('first') } } }]);
+});
+
+test('over HTTP, a new Idempotency-Key is applied to a long-lived key, and an old one is not', async () => {
+  const [client] = (await start()) as [KeyValueServiceClient];
+  const url = `${cluster?.nodes[0]?.httpOrigin}/v1/buckets/locks/keys/k`;
+  const put = (body: string): Promise<void> =>
+    expect
+      .poll(async () => (await fetch(url, { method: 'PUT', body, headers: { 'Idempotency-Key': body } })).ok)
+      .toBe(true);
+  await put('old');
+  await Promise.all(Array.from({ length: 40 }, () => client.put({ key, value: value('other') })));
+  await put('new');
+  await put('old');
+  expect((await client.get({ key })).versions[0]?.body).toMatchObject({
+    value: { data: Buffer.from('new') },
+  });
 });

@@ -7,10 +7,10 @@
 
 import { ByteReader, ByteWriter, MalformedError } from '../binary.ts';
 
-const idLength = 8;
+export const idLength = 8;
 const entryLength = 20;
 
-/** The number of requests that each key remembers. */
+/** The number of requests that a record holds. Older ones move to the history (`request-history.ts`). */
 export const requestsMax = 32;
 
 export const noRequests: Uint8Array = new Uint8Array(0);
@@ -21,6 +21,11 @@ export interface RequestFingerprint {
   readonly id: Uint8Array;
   /** A 32-bit checksum of the request body, which a retry must match. */
   readonly body: number;
+}
+
+export interface AppliedRequest extends RequestFingerprint {
+  /** The version number of the write. */
+  readonly stamp: number;
 }
 
 export type SeenRequest =
@@ -69,6 +74,48 @@ export function withRequest(
   return { requests: writer.bytes, forgotten: lastForgotten };
 }
 
+/** Returns true if the next request will evict the oldest one. */
+export function isFull(requests: Uint8Array, max: number): boolean {
+  return requests.length >= max * entryLength;
+}
+
+/** Returns the version number of the request that the next one will evict, if any. */
+export function nextEvictedStamp(requests: Uint8Array, max: number): number | undefined {
+  return isFull(requests, max) ? stampAt(requests, 0) : undefined;
+}
+
+export function newestRequestStamp(requests: Uint8Array): number | undefined {
+  return requests.length === 0 ? undefined : stampAt(requests, requests.length - entryLength);
+}
+
+export function hasRequestAt(requests: Uint8Array, stamp: number): boolean {
+  // Search from both ends, because consecutive records differ only there.
+  for (
+    let low = 0, high = requests.length - entryLength;
+    low <= high;
+    low += entryLength, high -= entryLength
+  )
+    if (stampAt(requests, low) === stamp || stampAt(requests, high) === stamp) return true;
+  return false;
+}
+
+/** Decodes the requests with version numbers up to `stamp`. Their IDs alias `requests`. */
+export function requestsUpTo(requests: Uint8Array, stamp: number): AppliedRequest[] {
+  const found: AppliedRequest[] = [];
+  for (let at = 0; at < requests.length && stampAt(requests, at) <= stamp; at += entryLength) {
+    const entry = new ByteReader(requests, at);
+    found.push({ id: entry.view(idLength), body: entry.u32(), stamp: entry.u53() });
+  }
+  return found;
+}
+
+export function requestWithId(
+  requests: readonly AppliedRequest[],
+  id: Uint8Array,
+): AppliedRequest | undefined {
+  return requests.findLast((request) => hasIdAt(request.id, 0, id));
+}
+
 /** Returns a view of the record's request list. Throws MalformedError. */
 export function readRequests(reader: ByteReader): Uint8Array {
   const count = reader.u8();
@@ -84,4 +131,8 @@ export function writeRequests(writer: ByteWriter, requests: Uint8Array): void {
 function hasIdAt(requests: Uint8Array, at: number, id: Uint8Array): boolean {
   for (let i = 0; i < idLength; i++) if (requests[at + i] !== id[i]) return false;
   return true;
+}
+
+function stampAt(requests: Uint8Array, at: number): number {
+  return new ByteReader(requests, at + entryLength - 8).u53();
 }

@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest';
+import { emptyHistory } from '../../../test/support/fakes/empty-history.ts';
 import type { Asking, OwnersCall } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership } from './leadership.ts';
@@ -26,7 +27,10 @@ class HotKey {
   begin(request: KeyRequest): void {
     const key = this.lead.use('k', () => undefined);
     key.latest ??= { ...none };
-    this.#goOn(serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }), undefined);
+    this.#goOn(
+      serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }, emptyHistory),
+      undefined,
+    );
   }
 
   /** Completes the oldest write and wakes the requests that are waiting for it. */

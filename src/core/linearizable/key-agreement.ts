@@ -8,6 +8,7 @@
 import type { Leadership, LedKey } from './leadership.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { allOwners, isMajority, meetsMajorities, type OwnerGroups } from './owner-groups.ts';
+import type { HistoryLookup } from './request-history.ts';
 
 /** A request that is sent to all acceptors at once, starting with the local store. */
 export type OwnersCall =
@@ -17,6 +18,15 @@ export type OwnersCall =
   | { readonly kind: 'confirm' }
   /** Fetches the key's version number from every acceptor. */
   | { readonly kind: 'compare' }
+  /**
+   * Looks up a request ID in every acceptor's history, and stops early once `isEnough` is true. If some acceptors don't respond,
+   * the call still returns the other responses.
+   */
+  | {
+      readonly kind: 'recall';
+      readonly id: Uint8Array;
+      readonly isEnough: (shown: readonly ShownState[]) => boolean;
+    }
   | {
       readonly kind: 'write';
       readonly record: LinearizableRecord;
@@ -57,6 +67,7 @@ export function hasEnough(
     case 'raise-floor':
       return isMajority(groups, has);
     case 'compare':
+    case 'recall':
     case 'remove':
       return allOwners(groups).every(has);
   }
@@ -71,6 +82,8 @@ export interface ShownState {
   readonly floor: number;
   /** Undefined if there is no record, or if only the version number was requested. */
   readonly record: LinearizableRecord | undefined;
+  /** Set only in a response to `recall`. */
+  readonly history?: HistoryLookup | undefined;
 }
 
 export interface NewestState {

@@ -15,7 +15,12 @@ const present: LinearizableRecord = {
   value: data,
 };
 const deleted: LinearizableRecord = { ...present, value: undefined };
-const rules: RequestRules = { nowMicros: 9, requestsMax: 32, nextStamp: () => 60 };
+const rules: RequestRules = {
+  nowMicros: 9,
+  requestsMax: 32,
+  nextStamp: () => 60,
+  recall: () => ({ kind: 'unseen' }),
+};
 const put = (more: Partial<KeyRequest> = {}): KeyRequest => ({
   condition: undefined,
   change: () => ({ value: Uint8Array.of(2), expiresAt: undefined }),

@@ -1,5 +1,6 @@
 import { findRequest, type RequestFingerprint, withRequest } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
+import type { RecalledRequest } from './request-history.ts';
 import { isRevisionFloor } from './revision-floor.ts';
 
 export type Condition =
@@ -56,7 +57,7 @@ export type RequestDecision =
   | { readonly kind: 'replayed'; readonly revision: number }
   /** The request is a read, its condition is false, or its change can't be applied. */
   | { readonly kind: 'unchanged' }
-  /** The condition is false, but an earlier attempt may have succeeded: its request ID could have been evicted from the record. */
+  /** An earlier attempt may have been applied, but neither the record nor the request history can tell. */
   | { readonly kind: 'forgotten' }
   | { readonly kind: 'id-reused' };
 
@@ -65,14 +66,19 @@ export interface RequestRules {
   readonly requestsMax: number;
   /** Called at most once, and never for a read or if the condition is false. */
   readonly nextStamp: () => number;
+  /** Looks up a request that `state` doesn't list in the request history. */
+  readonly recall: (state: LinearizableRecord, request: KeyRequest) => RecalledRequest;
 }
 
 export function decideRequest(
   state: LinearizableRecord,
-  { condition, change, mark, isRetry }: KeyRequest,
-  { nowMicros, requestsMax, nextStamp }: RequestRules,
+  request: KeyRequest,
+  { nowMicros, requestsMax, nextStamp, recall }: RequestRules,
 ): RequestDecision {
-  const seen = mark && findRequest(state.requests, mark);
+  const { condition, change, mark, isRetry } = request;
+  const listed = mark && findRequest(state.requests, mark);
+  const seen = listed?.kind === 'unseen' ? recall(state, request) : listed;
+  if (seen?.kind === 'unknown') return { kind: 'forgotten' };
   if (seen?.kind === 'applied') return { kind: 'replayed', revision: revisionUnder(seen.stamp, state) };
   if (seen?.kind === 'other-body') return { kind: 'id-reused' };
   if (change === undefined) return { kind: 'unchanged' };

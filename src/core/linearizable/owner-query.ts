@@ -3,6 +3,7 @@
 import type { KeyPartition } from '../cluster-map/voting-stores.ts';
 import type { Queued } from '../coordinator/write-outcome.ts';
 import type { Leader } from './partition-promise.ts';
+import type { HistoryLookup } from './request-history.ts';
 
 /** A key and its partition. Promises are made per partition. */
 export interface AskedKey extends KeyPartition {
@@ -11,7 +12,13 @@ export interface AskedKey extends KeyPartition {
 
 /** Like `OwnerCall`, but with encoded records. */
 export type OwnerQuery =
-  | { readonly kind: 'show'; readonly round: number; readonly isStampEnough: boolean }
+  /** With `recalls`, the acceptor also looks up that request ID in its history. */
+  | {
+      readonly kind: 'show';
+      readonly round: number;
+      readonly isStampEnough: boolean;
+      readonly recalls?: Uint8Array | undefined;
+    }
   | { readonly kind: 'store'; readonly record: Uint8Array; readonly mends: number }
   | {
       readonly kind: 'remove';
@@ -35,6 +42,7 @@ export type OwnerReply =
       readonly floor: number;
       /** Undefined if there is no record, or if it was not requested. */
       readonly record: Uint8Array | undefined;
+      readonly history?: HistoryLookup | undefined;
     }
   /** See `OwnerResponse`. `leader` is the holder of the ballot, if known. */
   | { readonly kind: 'refused'; readonly round: number; readonly leader: Leader | undefined }

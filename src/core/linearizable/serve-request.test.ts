@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { noRequests } from './applied-requests.ts';
+import { emptyHistory } from '../../../test/support/fakes/empty-history.ts';
+import { noRequests, withRequest } from './applied-requests.ts';
 import type { OwnersCall, ShownState } from './key-agreement.ts';
 import type { KeyRequest } from './key-request.ts';
 import { Leadership, type LedKey } from './leadership.ts';
@@ -37,7 +38,7 @@ function play(
   }: { readonly own?: LinearizableRecord; readonly nowMicros?: number; readonly ageMs?: number } = {},
 ): { readonly asked: readonly OwnersCall[]; readonly served: ServedRequest } {
   const key: LedKey = lead.use('k', () => own);
-  const steps = serveRequest(lead, key, request, clockAt(nowMicros, ageMs));
+  const steps = serveRequest(lead, key, request, clockAt(nowMicros, ageMs), emptyHistory);
   const asked: OwnersCall[] = [];
   let step = steps.next();
   for (const response of responses) {
@@ -144,10 +145,10 @@ test('a write without a majority has an unknown outcome, and is committed before
 test('a read waits for the in-flight write', () => {
   const lead = new Leadership(2, groups);
   const key = lead.use('k', () => undefined);
-  const writer = serveRequest(lead, key, put, clockAt(50));
+  const writer = serveRequest(lead, key, put, clockAt(50), emptyHistory);
   writer.next();
   expect(writer.next([shownBy(1, found), shownBy(2, found)]).value).toMatchObject({ kind: 'write' });
-  const reader = serveRequest(lead, key, read, clockAt(50));
+  const reader = serveRequest(lead, key, read, clockAt(50), emptyHistory);
   expect(reader.next().value).toEqual({ kind: 'wait', stamp: stampOf(2, 1) });
   expect(writer.next([]).done).toBe(true);
   // The write started before the read, so it doesn't confirm the ballot.
@@ -161,4 +162,21 @@ test('writes nothing if the acceptors do not respond', () => {
   expect(served).toEqual({ kind: 'failed', isSent: false });
   const absent = play(new Leadership(2, groups), read, [[shownBy(1, undefined), shownBy(2, undefined)]]);
   expect(absent.served).toEqual({ kind: 'unchanged', state: absentSince(0) });
+});
+
+test('a write waits for the first commit of its ballot before it evicts a request from that ballot', () => {
+  const lead = new Leadership(2, groups, { requestsMax: 1 });
+  const key = lead.use('k', () => undefined);
+  const markOf = (number: number) => ({ id: new Uint8Array(8).fill(number), body: 0 });
+  const stamp = stampOf(1, 1);
+  key.latest = { ...absentSince(0), stamp, requests: withRequest(noRequests, markOf(0), stamp, 1).requests };
+  key.committed = stamp;
+  const start = (number: number) =>
+    serveRequest(lead, key, { ...put, mark: markOf(number) }, clockAt(50), emptyHistory);
+  const [first, second] = [start(1), start(2)];
+  expect(first.next().value.kind).toBe('write');
+  expect(second.next().value.kind).toBe('wait');
+  first.next([]);
+  expect(second.next([]).value.kind).toBe('write');
+  expect(start(3).next().value.kind).toBe('write');
 });

@@ -3,6 +3,7 @@ import { type Asking, latestState, settle, writeRecord } from './key-agreement.t
 import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest } from './key-request.ts';
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
+import { fetchHistories, mayEvict, type OwnHistory, recall } from './recall.ts';
 
 export type ServedRequest =
   /** `isReplayed` is true if an earlier attempt applied the write. */
@@ -22,6 +23,7 @@ export function* serveRequest(
   key: LedKey,
   request: KeyRequest,
   clock: ExpiryClock,
+  history: OwnHistory,
 ): Asking<ServedRequest> {
   // If the key has to be read from the acceptors anyway, their responses also confirm that this node is still the leader.
   const isConfirmed = key.latest === undefined;
@@ -31,6 +33,11 @@ export function* serveRequest(
     if (turn.kind === 'made') return { kind: 'written', revision: turn.revision, isReplayed: false };
     if (turn.kind === 'failed') return turn;
   }
+  const others = request.isRetry ? yield* fetchHistories(lead, key, request, history) : [];
+  if (others === undefined) return notSent;
+  const { requestsMax } = lead.options;
+  while (request.mark !== undefined && !mayEvict(key, key.latest as LinearizableRecord, requestsMax))
+    if ((yield* settle(lead, key, key.latest as LinearizableRecord)) === undefined) return notSent;
   // Other requests may have written the key while this one waited.
   const latest = key.latest as LinearizableRecord;
   // There is no `yield` between here and the write, so no two writes build on the same state.
@@ -42,7 +49,13 @@ export function* serveRequest(
     if (remaining > 0) current = onCurrentClock(latest, nowMicros, remaining);
     else current = state = deleteExpired(lead, key, latest, nowMicros);
   }
-  const rules = { nowMicros, requestsMax: lead.options.requestsMax, nextStamp: () => lead.nextStamp() };
+  const rules: RequestRules = {
+    nowMicros,
+    requestsMax,
+    nextStamp: () => lead.nextStamp(),
+    // The local history is read again, because another attempt may have been applied and evicted while this one waited.
+    recall: (record, asked) => recall(lead, record, asked, history, asked === request ? others : []),
+  };
   const decision = decideRequest(current, request, rules);
   switch (decision.kind) {
     case 'write': {
@@ -129,6 +142,7 @@ function withWaiting(key: LedKey, record: LinearizableRecord, rules: RequestRule
   for (const waiting of key.waiting) {
     // Limit the batch to the number of request IDs that one record can remember.
     if (made.size + 1 >= rules.requestsMax) break;
+    if (!mayEvict(key, latest, rules.requestsMax)) break;
     const decision = decideRequest(latest, waiting.request, rules);
     if (decision.kind !== 'write') continue;
     latest = decision.record;

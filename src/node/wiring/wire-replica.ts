@@ -134,9 +134,11 @@ export async function wireReplica(
     trees.damaged(recordKey);
     closing.resetHistory();
   });
+  store.requests.onCleanupError((error) => log.warn({ error }, 'failed to delete old request IDs'));
   const acceptor = new LinearizableRecords({
     pending: replica.pending,
     promises: store.promises,
+    requests: store.requests,
     crc32,
     roundsFrom: () => layout.map.roundsFrom ?? 0,
     ageMs: (key, record) => gc.policy.ageMs(key, record),

@@ -29,6 +29,7 @@ function nodeWith(held: number) {
       },
     },
     hints: { targets: () => new Map() },
+    requests: { forgetBucket: async () => {} },
     flush: async () => void node.flushes++,
   };
   const buckets = new DroppedBuckets({

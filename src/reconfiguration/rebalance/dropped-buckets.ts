@@ -20,7 +20,7 @@ export interface DroppedBucketsDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly log: Logger;
   readonly layout: Pick<ClusterLayout, 'map' | 'partitions' | 'onChange'>;
-  readonly store: Pick<DataStore, 'records' | 'hints' | 'flush'>;
+  readonly store: Pick<DataStore, 'records' | 'hints' | 'requests' | 'flush'>;
   readonly replica: {
     remove(place: RecordPlace, mayRemove: () => boolean): { readonly kind: 'removed' | 'absent' | 'kept' };
     removeCorrupt(place: RecordPlace): boolean;
@@ -117,6 +117,7 @@ export class DroppedBuckets implements BackgroundService {
     // Wait for pending records and hints to reach the disk.
     await store.flush();
     const dropped = (await this.#dropRecords(names, signal)) + (await this.#dropHints(names));
+    for (const name of names) await store.requests.forgetBucket(name, signal);
     await store.flush();
     return dropped;
   }

@@ -26,6 +26,7 @@ function recordsOf(partitions: number, clear: (partition: number, bucket?: strin
   const store = {
     records: { clear },
     tombstones: { forget: async () => {} },
+    requests: { forget: async () => {} },
     promises: { partitionsOf: () => [] },
   };
   const emptied: string[] = [];
@@ -87,6 +88,7 @@ test.each([
     const store = {
       records: { clear: async (_: number, bucket?: string) => did.cleared.add(bucket) },
       tombstones: { forget: async () => {} },
+      requests: { forget: async () => {} },
       promises: {
         partitionsOf: () => [partitionId(0)],
         remove: async ({ partition }: { partition: number }) => did.promises.push(partition),

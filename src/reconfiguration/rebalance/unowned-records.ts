@@ -17,7 +17,10 @@ import type { DataStore } from '../../storage/data-store.ts';
 export interface UnownedRecordsDependencies {
   readonly env: Pick<Env, 'timers'>;
   readonly layout: ClusterLayout;
-  readonly store: Pick<DataStore, 'records' | 'tombstones' | 'promises' | 'flush' | 'purgeValues'>;
+  readonly store: Pick<
+    DataStore,
+    'records' | 'tombstones' | 'promises' | 'requests' | 'flush' | 'purgeValues'
+  >;
   readonly trees: {
     emptied(
       partition: PartitionId,
@@ -108,15 +111,15 @@ export class UnownedRecords {
     signal?: AbortSignal,
   ): Promise<void> {
     const { env, layout, store, recordCache } = this.#deps;
-    const isGone = (recordKey: Uint8Array): boolean => {
-      const bucket = bucketNameOf(recordKey);
+    const hasLeft = (bucket: string, partition: PartitionId): boolean => {
       const ownerClass = layout.ownerClassOf(bucket);
       if (ownerClass === undefined) return false;
-      const partition = partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions);
       return (
         !owns(ownerClass, partition) || (splitOff.get(partition) ?? []).some(({ name }) => name === bucket)
       );
     };
+    const isGone = (recordKey: Uint8Array): boolean =>
+      hasLeft(bucketNameOf(recordKey), partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions));
     // All linearizable buckets of a class move together.
     const isPromiseGone = (ownerClass: OwnerClass, partition: PartitionId): boolean =>
       !owns(ownerClass, partition) ||
@@ -131,6 +134,8 @@ export class UnownedRecords {
       (partition) => this.#clear(partition, owns, splitOff.get(partition)),
       signal,
     );
+    // The request history goes after the records, because a record without its history would appear to have no gaps.
+    await store.requests.forget(hasLeft, signal);
     // Dropping the Paxos promises is safe. If this node regains the partition, it relearns them from the partition's replicas.
     for (const ownerClass of layout.classNumbers) {
       for (const partition of store.promises.partitionsOf(ownerClass))

@@ -6,6 +6,7 @@ import { type ServedRequest, serveRequest } from '../../../src/core/linearizable
 import type { History } from './history.ts';
 import { askOwners, lead } from './leader.ts';
 import type { Client, ClientOperation, OperationResult, Seen } from './operations.ts';
+import { ownHistory } from './request-history.ts';
 import type { Message, Node, World } from './world.ts';
 
 const attemptsMax = 4;
@@ -72,16 +73,16 @@ export class Clients {
     const condition = {
       read: undefined,
       delete: random.pick(['present', 'revision'] as const),
-      put: random.pick([undefined, 'absent', 'revision', 'revision'] as const),
+      put:
+        theme === 'retries' ? undefined : random.pick([undefined, 'absent', 'revision', 'revision'] as const),
     }[kind];
-    const mayRepeat = weather.requestsKept > 1 || condition === 'revision';
     const operation: ClientOperation = {
       client,
       kind,
       write: isRead ? 0 : ++this.#writes,
       condition,
       seen: client.seen,
-      hasId: !isRead && mayRepeat && random.percent(80),
+      hasId: !isRead && random.percent(80),
       calledAt: step,
       sentAt: step,
       attempt: 0,
@@ -191,7 +192,8 @@ function askLeader(
   lead(
     world,
     node,
-    (present, key) => serveRequest(present, key, request, { wallMicros: () => 0, ageMs: () => 0 }),
+    (present, key) =>
+      serveRequest(present, key, request, { wallMicros: () => 0, ageMs: () => 0 }, ownHistory(node)),
     (served) => {
       if (served?.kind === 'written') node.remembered.add(write);
       response(served && resultOf(world, operation, served));
@@ -206,15 +208,20 @@ function requestOf(
 ): KeyRequest {
   const value = kind === 'put' ? Uint8Array.of(write) : undefined;
   const id = Uint8Array.of(write, 0, 0, 0, 0, 0, 0, 0);
+  const change: KeyRequest['change'] = ({ revision }, stamp) => {
+    world.lineage.applied(write, revision, stamp);
+    // The model stores the write number in place of the expiration time.
+    return { value, expiresAt: write };
+  };
   return {
     condition:
       condition === 'revision'
         ? { kind: condition, revision: seen.revision }
         : condition && { kind: condition },
-    // The model stores the write number in place of the expiration time.
-    change: kind === 'read' ? undefined : () => ({ value, expiresAt: write }),
+    change: kind === 'read' ? undefined : change,
     mark: hasId && world.bug !== 'requests-in-memory' ? { id, body: write } : undefined,
-    isRetry: attempt > 1 && world.bug !== 'forgotten-is-refused',
+    // Without a revision, only marked attempts are guaranteed to be applied once, so mark them all, as the HTTP API does.
+    isRetry: (attempt > 1 || condition !== 'revision') && world.bug !== 'forgotten-is-refused',
     joins: write % 2 === 0,
   };
 }
@@ -226,6 +233,7 @@ function resultOf(
 ): OperationResult | undefined {
   switch (served.kind) {
     case 'written':
+      world.lineage.acknowledged(write, served.revision);
       return { kind: 'answered', isApplied: true, state: { write, revision: served.revision } };
     case 'unchanged':
       return { kind: 'answered', isApplied: kind === 'read', state: seenOf(world, served.state.revision) };

@@ -34,6 +34,8 @@ export const consensusBugs = {
   'floor-not-handed-over': 'new acceptors do not receive the revision floor',
   'requests-in-memory': 'applied requests are kept in the memory of the leader instead of in the record',
   'forgotten-is-refused': 'a retry that is too old to be recognized is rejected like a new request',
+  'evicted-requests-dropped': 'an acceptor does not add evicted requests to its history',
+  'history-gaps-ignored': 'an acceptor that skipped versions of the key reports its history as complete',
 } as const;
 
 export type ConsensusBug = keyof typeof consensusBugs;
@@ -56,4 +58,6 @@ export const scenariosOfBugs: Readonly<Partial<Record<ConsensusBug, Theme>>> = {
   'collection-goes-on': 'returns',
   'deletion-shown-by-some': 'stragglers',
   'collected-in-its-own-round': 'stragglers',
+  'evicted-requests-dropped': 'retries',
+  'history-gaps-ignored': 'retries',
 };

@@ -15,6 +15,8 @@ const soonFound: readonly ConsensusBug[] = [
   'switch-without-a-sweep',
   'floor-forgotten',
   'requests-in-memory',
+  'evicted-requests-dropped',
+  'history-gaps-ignored',
 ];
 
 function traceOf(seed: number, bug?: ConsensusBug): string[] {

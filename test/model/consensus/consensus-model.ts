@@ -6,6 +6,7 @@ import { corruptRecord, crash } from './faults.ts';
 import { History } from './history.ts';
 import { nextLayout, requestNewReplicas } from './layouts.ts';
 import { takeRound } from './leader.ts';
+import type { LineageViolation } from './lineage.ts';
 import { anyOwner, collect, handOver, mend, repair, repairAll, report } from './maintenance.ts';
 import { serveCall } from './owner.ts';
 import { endWait, receiveResponse } from './waits.ts';
@@ -15,7 +16,7 @@ const steps = 1_500;
 const messagesPerStep = 4;
 
 export interface ConsensusRun {
-  readonly violation: 'not linearizable' | 'revision given twice' | undefined;
+  readonly violation: 'not linearizable' | 'revision given twice' | LineageViolation | undefined;
   /** Lets tests verify that the runs had enough activity. */
   readonly counts: Counts;
 }
@@ -37,11 +38,11 @@ export function runConsensusModel(seed: number, bug?: ConsensusBug, trace?: Trac
     deliverSome(world, clients);
   }
   clients.giveUpAll();
-  const { counts, repeatedRevision } = world;
+  const { counts, repeatedRevision, lineage } = world;
   const isLinearizable = history.isLinearizable;
   if (trace !== undefined) for (const line of history.describe()) trace(line);
   if (!isLinearizable) return { violation: 'not linearizable', counts };
-  return { violation: repeatedRevision === undefined ? undefined : 'revision given twice', counts };
+  return { violation: repeatedRevision === undefined ? lineage.violation : 'revision given twice', counts };
 }
 
 /** Performs a random background action on a node. */
@@ -66,7 +67,7 @@ function act(world: World, node: Node, clients: Clients): void {
   if (number > held.layout && world.chance(mayBeFormer ? 0.2 : weather.news))
     world.change(node, { layout: number });
   const mustDrop = mayBeFormer && held.layout === number && held.record !== undefined;
-  if (mustDrop && world.chance(0.3)) world.change(node, { record: undefined });
+  if (mustDrop && world.chance(0.3)) world.change(node, { record: undefined, evicted: [], gaps: [] });
   if (waits.size > 0 && world.chance(weather.impatience)) endWait(node, random.pick([...waits]), undefined);
 }
 

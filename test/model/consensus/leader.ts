@@ -29,6 +29,7 @@ export interface Query {
   readonly record?: LinearizableRecord;
   /** The responses required. See `hasEnough`. */
   readonly needs: Parameters<typeof hasEnough>[0];
+  readonly recall?: Extract<OwnersCall, { readonly kind: 'recall' }>;
   readonly isForced?: boolean;
 }
 
@@ -37,16 +38,17 @@ export function askOwners(
   world: World,
   node: Node,
   groups: OwnerGroups,
-  { call, record, needs, isForced = false }: Query,
+  { call, record, needs, recall, isForced = false }: Query,
   end: (shown: Shown) => void,
 ): void {
   const wait: Wait = {
     answered: new Set(),
     shown: [],
-    isEnough: (has) => hasEnough(needs, groups, has),
+    isEnough: (has) => hasEnough(needs, groups, has) || recall?.isEnough(wait.shown) === true,
+    recalls: recall?.id,
     countsCorrupt: needs === 'confirm',
     key: undefined,
-    end,
+    end: (shown) => end(recall === undefined ? shown : wait.shown),
   };
   node.waits.add(wait);
   const messages: CallMessage[] = [];
@@ -186,6 +188,9 @@ function executeCall(
         call: () => ({ kind: 'read', round }),
         needs: bug === 'deletion-shown-by-some' ? 'read' : 'compare',
       });
+      return;
+    case 'recall':
+      ask({ call: () => ({ kind: 'read', round }), needs: 'recall', recall: call });
       return;
     case 'write':
       write(world, key, call, ask, end);

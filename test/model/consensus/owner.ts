@@ -8,6 +8,7 @@ import {
 } from '../../../src/core/linearizable/acceptor.ts';
 import { promiseRound, withRound } from '../../../src/core/linearizable/partition-promise.ts';
 import { roundOf } from '../../../src/core/linearizable/stamp.ts';
+import { extendHistory, lookUp } from './request-history.ts';
 import { receiveResponse } from './waits.ts';
 import {
   type CallMessage,
@@ -38,6 +39,7 @@ export function serveCall(world: World, message: CallMessage): void {
   const { response: answer, promise, change } = decide(world, message);
   // Queue the promise first, because a crash can truncate the queue at any point.
   if (promise !== held.promise) world.change(node, { promise });
+  if (change !== undefined) extendHistory(world, node, message.record);
   if (change === 'remove') {
     world.trace?.(`node ${node.index} drops ${recordText(held.record)}`);
     world.counts.collected++;
@@ -92,7 +94,8 @@ function reply(world: World, message: CallMessage, answer: Response, state: Owne
   const { to: node, from, process, wait } = message;
   if (wait === undefined) return;
   const { store: owner, record, promise } = state;
-  const shown = { owner, stamp: record?.stamp ?? 0, floor: promise.floor, record };
+  const history = wait.recalls && lookUp(state, wait.recalls);
+  const shown = { owner, stamp: record?.stamp ?? 0, floor: promise.floor, record, history };
   const response: Message = { kind: 'answer', to: from, process, wait, response: answer, shown };
   const send = (): void => {
     if (from === node) receiveResponse(world, response);

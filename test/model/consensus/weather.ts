@@ -18,6 +18,8 @@ export type Theme =
   | 'returns'
   /** Writes reach few acceptors and then spread through repair. */
   | 'repairs'
+  /** Unconditional writes are retried after their IDs have been evicted from the record. */
+  | 'retries'
   /** Deletions combined with very late messages. */
   | 'stragglers';
 
@@ -60,7 +62,7 @@ export interface Weather {
   readonly steady: number;
   /** The fraction of reads that try to bypass the leader. */
   readonly quorumReads: number;
-  /** The number of requests that a record remembers. If it is 1, clients retry only requests with a revision. */
+  /** The number of requests that a record remembers. */
   readonly requestsKept: number;
 }
 
@@ -124,6 +126,17 @@ const themes: Readonly<Record<Theme, Partial<Weather>>> = {
     repairs: 0.3,
     quorumReads: 0.3,
   },
+  retries: {
+    copies: 3,
+    clients: 4,
+    operations: 14,
+    pace: 0.5,
+    loss: 0.1,
+    cuts: 0.03,
+    twice: 0.5,
+    slow: 0.7,
+    steady: 0.8,
+  },
   stragglers: {
     ...calm,
     ...{ copies: 3, loss: 0.1, twice: 0.5, slow: 0.7, restless: 0.01, collections: 0.3, repairs: 0 },
@@ -172,7 +185,7 @@ function drawAny(random: SeededRandom, theme: Theme): Omit<Weather, 'nodes'> {
     news: random.percent(50) ? 0.1 : 0.004,
     steady: some(50, 1),
     quorumReads: 0.7,
-    requestsKept: random.percent(40) ? 1 : allRequests,
+    requestsKept: theme === 'retries' || random.percent(40) ? random.pick([1, 1, 2, 3]) : allRequests,
     readErrors: some(20, 0.2),
   };
 }

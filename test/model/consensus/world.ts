@@ -1,6 +1,7 @@
 /** The state of one run: nodes, disks, in-flight messages and the sequence of layouts. */
 
 import type { OwnerCall, OwnerResponse } from '../../../src/core/linearizable/acceptor.ts';
+import type { AppliedRequest } from '../../../src/core/linearizable/applied-requests.ts';
 import type { ShownState } from '../../../src/core/linearizable/key-agreement.ts';
 import type { Leadership, LedKey } from '../../../src/core/linearizable/leadership.ts';
 import type { LinearizableRecord } from '../../../src/core/linearizable/linearizable-record.ts';
@@ -10,8 +11,10 @@ import {
   noPromise,
   type PartitionPromise,
 } from '../../../src/core/linearizable/partition-promise.ts';
+import type { HistoryGap } from '../../../src/core/linearizable/request-history.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
 import { type ConsensusBug, scenariosOfBugs } from './consensus-bugs.ts';
+import { Lineage } from './lineage.ts';
 import type { ClientOperation, OperationResult } from './operations.ts';
 import { drawWeather, type Weather } from './weather.ts';
 
@@ -31,6 +34,9 @@ export interface OwnerState {
   record: LinearizableRecord | undefined;
   /** See `HeldRecord`. 0 means no corruption. */
   damage: number;
+  /** The request history. */
+  evicted: readonly AppliedRequest[];
+  gaps: readonly HistoryGap[];
 }
 
 interface QueuedChange {
@@ -45,6 +51,8 @@ export interface Wait {
   readonly shown: ShownState[];
   readonly isEnough: (has: (owner: number) => boolean) => boolean;
   readonly countsCorrupt: boolean;
+  /** The request ID that the acceptors look up in their histories. */
+  readonly recalls?: Uint8Array | undefined;
   /** Set if the caller is waiting for a write of this key to finish instead of for responses. */
   readonly key: LedKey | undefined;
   /** Called once. */
@@ -134,6 +142,7 @@ export interface Counts {
 }
 
 export class World {
+  readonly lineage: Lineage = new Lineage();
   readonly random: SeededRandom;
   readonly bug: ConsensusBug | undefined;
   readonly trace: Trace | undefined;
@@ -248,7 +257,7 @@ export class World {
 }
 
 export function newOwner(store: number): OwnerState {
-  return { store, layout: 0, promise: noPromise, record: undefined, damage: 0 };
+  return { store, layout: 0, promise: noPromise, record: undefined, damage: 0, evicted: [], gaps: [] };
 }
 
 function newNode(index: number, owner: OwnerState): Node {

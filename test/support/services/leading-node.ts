@@ -16,6 +16,7 @@ import type { OwnersQuery, OwnersQueryParts } from '../../../src/linearizable/ow
 import { PartitionRegions } from '../../../src/linearizable/partition-regions.ts';
 import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
 import type { PeerLink } from '../../../src/peer-link/peer-link.ts';
+import { emptyHistory } from '../fakes/empty-history.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { testBucket } from '../grpc/client-port.ts';
 
@@ -103,7 +104,11 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
     layout,
     queries: new Deadlines<OwnersQuery>(env, (query) => query.end()),
   };
-  const shared = { ...parts, env, records: { own: () => held, ageMs: () => 0 } };
+  const shared = {
+    ...parts,
+    env,
+    records: { own: () => held, ageMs: () => 0, historyOf: () => emptyHistory },
+  };
   const leaders = new Leaders({
     ...shared,
     disk: {

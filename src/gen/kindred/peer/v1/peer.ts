@@ -515,6 +515,8 @@ export interface AskOwner {
   leaderStore: number;
   /** The Hello.generation of the leader's process. */
   leaderProcess: number;
+  /** For STEP_SHOW, the 8-byte hash of a request ID to look up in the acceptor's request history. */
+  recalls?: Uint8Array | undefined;
 }
 
 /** The step to execute. Request fields that the step doesn't use are 0 or empty. */
@@ -894,6 +896,8 @@ export interface OwnerAnswer {
   leaderProcess: number;
   /** For KIND_DAMAGED, a unique ID for this occurrence of corruption. The ID never changes. */
   damage: number;
+  /** The result of AskOwner.recalls. Releases before 0.4.0 never set it. */
+  history?: HistoryLookup | undefined;
 }
 
 /** Whether the acceptor executed the step. */
@@ -962,6 +966,34 @@ export function ownerAnswer_KindToJSON(object: OwnerAnswer_Kind): string {
     default:
       return "UNRECOGNIZED";
   }
+}
+
+/** The result of looking up a request ID in an acceptor's history of a linearizable key. */
+export interface HistoryLookup {
+  /** The request, if the history contains its ID. */
+  found:
+    | HistoryLookup_Request
+    | undefined;
+  /** The gaps in the history. */
+  gaps: HistoryLookup_Gap[];
+}
+
+/** A request that was evicted from the key's record. */
+export interface HistoryLookup_Request {
+  /** The checksum of the request's body. */
+  body: number;
+  /** The version that the request created. */
+  stamp: number;
+}
+
+/** A range of versions whose requests the acceptor may have missed. */
+export interface HistoryLookup_Gap {
+  /** The exclusive lower bound. */
+  after: number;
+  /** The inclusive upper bound. */
+  upTo: number;
+  /** Whether the gap is older than the retry window. */
+  isExpired: boolean;
 }
 
 /** The result of LeadKey. */
@@ -4818,6 +4850,7 @@ function createBaseAskOwner(): AskOwner {
     partition: 0,
     leaderStore: 0,
     leaderProcess: 0,
+    recalls: undefined,
   };
 }
 
@@ -4861,6 +4894,9 @@ export const AskOwner: MessageFns<AskOwner> = {
     }
     if (message.leaderProcess !== 0) {
       writer.uint32(105).fixed64(message.leaderProcess);
+    }
+    if (message.recalls !== undefined) {
+      writer.uint32(114).bytes(message.recalls);
     }
     return writer;
   },
@@ -4982,6 +5018,14 @@ export const AskOwner: MessageFns<AskOwner> = {
             message.leaderProcess = longToNumber(reader.fixed64());
             continue;
           }
+          case 14: {
+            if (tag !== 114) {
+              break;
+            }
+
+            message.recalls = reader.bytes();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5021,6 +5065,7 @@ export const AskOwner: MessageFns<AskOwner> = {
         : isSet(object.leader_process)
         ? globalThis.Number(object.leader_process)
         : 0,
+      recalls: isSet(object.recalls) ? bytesFromBase64(object.recalls) : undefined,
     };
   },
 
@@ -5065,6 +5110,9 @@ export const AskOwner: MessageFns<AskOwner> = {
     if (message.leaderProcess !== 0) {
       obj.leaderProcess = Math.round(message.leaderProcess);
     }
+    if (message.recalls !== undefined) {
+      obj.recalls = base64FromBytes(message.recalls);
+    }
     return obj;
   },
 
@@ -5086,6 +5134,7 @@ export const AskOwner: MessageFns<AskOwner> = {
     message.partition = object.partition ?? 0;
     message.leaderStore = object.leaderStore ?? 0;
     message.leaderProcess = object.leaderProcess ?? 0;
+    message.recalls = object.recalls ?? undefined;
     return message;
   },
 };
@@ -6359,6 +6408,7 @@ function createBaseOwnerAnswer(): OwnerAnswer {
     leaderStore: 0,
     leaderProcess: 0,
     damage: 0,
+    history: undefined,
   };
 }
 
@@ -6387,6 +6437,9 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
     }
     if (message.damage !== 0) {
       writer.uint32(65).fixed64(message.damage);
+    }
+    if (message.history !== undefined) {
+      HistoryLookup.encode(message.history, writer.uint32(74).fork()).join();
     }
     return writer;
   },
@@ -6468,6 +6521,14 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
             message.damage = longToNumber(reader.fixed64());
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.history = HistoryLookup.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6498,6 +6559,7 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
         ? globalThis.Number(object.leader_process)
         : 0,
       damage: isSet(object.damage) ? globalThis.Number(object.damage) : 0,
+      history: isSet(object.history) ? HistoryLookup.fromJSON(object.history) : undefined,
     };
   },
 
@@ -6527,6 +6589,9 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
     if (message.damage !== 0) {
       obj.damage = Math.round(message.damage);
     }
+    if (message.history !== undefined) {
+      obj.history = HistoryLookup.toJSON(message.history);
+    }
     return obj;
   },
 
@@ -6543,6 +6608,290 @@ export const OwnerAnswer: MessageFns<OwnerAnswer> = {
     message.leaderStore = object.leaderStore ?? 0;
     message.leaderProcess = object.leaderProcess ?? 0;
     message.damage = object.damage ?? 0;
+    message.history = (object.history !== undefined && object.history !== null)
+      ? HistoryLookup.fromPartial(object.history)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseHistoryLookup(): HistoryLookup {
+  return { found: undefined, gaps: [] };
+}
+
+export const HistoryLookup: MessageFns<HistoryLookup> = {
+  encode(message: HistoryLookup, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.found !== undefined) {
+      HistoryLookup_Request.encode(message.found, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.gaps) {
+      HistoryLookup_Gap.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HistoryLookup {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHistoryLookup();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.found = HistoryLookup_Request.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.gaps.push(HistoryLookup_Gap.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): HistoryLookup {
+    return {
+      found: isSet(object.found) ? HistoryLookup_Request.fromJSON(object.found) : undefined,
+      gaps: globalThis.Array.isArray(object?.gaps) ? object.gaps.map((e: any) => HistoryLookup_Gap.fromJSON(e)) : [],
+    };
+  },
+
+  toJSON(message: HistoryLookup): unknown {
+    const obj: any = {};
+    if (message.found !== undefined) {
+      obj.found = HistoryLookup_Request.toJSON(message.found);
+    }
+    if (message.gaps?.length) {
+      obj.gaps = message.gaps.map((e) => HistoryLookup_Gap.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<HistoryLookup>): HistoryLookup {
+    return HistoryLookup.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HistoryLookup>): HistoryLookup {
+    const message = createBaseHistoryLookup();
+    message.found = (object.found !== undefined && object.found !== null)
+      ? HistoryLookup_Request.fromPartial(object.found)
+      : undefined;
+    message.gaps = object.gaps?.map((e) => HistoryLookup_Gap.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHistoryLookup_Request(): HistoryLookup_Request {
+  return { body: 0, stamp: 0 };
+}
+
+export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
+  encode(message: HistoryLookup_Request, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.body !== 0) {
+      writer.uint32(13).fixed32(message.body);
+    }
+    if (message.stamp !== 0) {
+      writer.uint32(17).fixed64(message.stamp);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HistoryLookup_Request {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHistoryLookup_Request();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 13) {
+              break;
+            }
+
+            message.body = reader.fixed32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.stamp = longToNumber(reader.fixed64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): HistoryLookup_Request {
+    return {
+      body: isSet(object.body) ? globalThis.Number(object.body) : 0,
+      stamp: isSet(object.stamp) ? globalThis.Number(object.stamp) : 0,
+    };
+  },
+
+  toJSON(message: HistoryLookup_Request): unknown {
+    const obj: any = {};
+    if (message.body !== 0) {
+      obj.body = Math.round(message.body);
+    }
+    if (message.stamp !== 0) {
+      obj.stamp = Math.round(message.stamp);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<HistoryLookup_Request>): HistoryLookup_Request {
+    return HistoryLookup_Request.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HistoryLookup_Request>): HistoryLookup_Request {
+    const message = createBaseHistoryLookup_Request();
+    message.body = object.body ?? 0;
+    message.stamp = object.stamp ?? 0;
+    return message;
+  },
+};
+
+function createBaseHistoryLookup_Gap(): HistoryLookup_Gap {
+  return { after: 0, upTo: 0, isExpired: false };
+}
+
+export const HistoryLookup_Gap: MessageFns<HistoryLookup_Gap> = {
+  encode(message: HistoryLookup_Gap, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.after !== 0) {
+      writer.uint32(9).fixed64(message.after);
+    }
+    if (message.upTo !== 0) {
+      writer.uint32(17).fixed64(message.upTo);
+    }
+    if (message.isExpired !== false) {
+      writer.uint32(24).bool(message.isExpired);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HistoryLookup_Gap {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHistoryLookup_Gap();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.after = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.upTo = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.isExpired = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): HistoryLookup_Gap {
+    return {
+      after: isSet(object.after) ? globalThis.Number(object.after) : 0,
+      upTo: isSet(object.upTo)
+        ? globalThis.Number(object.upTo)
+        : isSet(object.up_to)
+        ? globalThis.Number(object.up_to)
+        : 0,
+      isExpired: isSet(object.isExpired)
+        ? globalThis.Boolean(object.isExpired)
+        : isSet(object.is_expired)
+        ? globalThis.Boolean(object.is_expired)
+        : false,
+    };
+  },
+
+  toJSON(message: HistoryLookup_Gap): unknown {
+    const obj: any = {};
+    if (message.after !== 0) {
+      obj.after = Math.round(message.after);
+    }
+    if (message.upTo !== 0) {
+      obj.upTo = Math.round(message.upTo);
+    }
+    if (message.isExpired !== false) {
+      obj.isExpired = message.isExpired;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<HistoryLookup_Gap>): HistoryLookup_Gap {
+    return HistoryLookup_Gap.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HistoryLookup_Gap>): HistoryLookup_Gap {
+    const message = createBaseHistoryLookup_Gap();
+    message.after = object.after ?? 0;
+    message.upTo = object.upTo ?? 0;
+    message.isExpired = object.isExpired ?? false;
     return message;
   },
 };

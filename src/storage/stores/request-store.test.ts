@@ -1,0 +1,84 @@
+import { crc32 } from 'node:zlib';
+import { expect, test } from 'vitest';
+import { partitionId } from '../../core/identity.ts';
+import { retryWindowMs, unreadableHistory } from '../../core/linearizable/request-history.ts';
+import { systemEnv } from '../../env/system-env.ts';
+import { GroupCommit } from '../engines/group-commit.ts';
+import { openMemoryEngine } from '../engines/memory.ts';
+import { openRequestStore, type RequestStore } from './request-store.ts';
+
+const placeOf = (bucket: string, partition = 1) => ({
+  recordKey: Buffer.from(`${bucket}\0k`),
+  partition: partitionId(partition),
+});
+const place = placeOf('locks');
+const idOf = (number: number): Uint8Array => Buffer.from(String(number).padStart(8));
+const gapAt = (after: number) => ({ after, upTo: after + 1, isExpired: false });
+
+function add(store: RequestStore, stamp: number, at = place): void {
+  store.add(at, { evicted: [{ id: idOf(stamp), body: 0xffff_ffff, stamp }], gap: undefined });
+}
+
+/** A generation of this disk's store has two entries. */
+function newDisk() {
+  const engine = openMemoryEngine();
+  const commit = new GroupCommit({ engine, env: systemEnv() });
+  const running = { ms: 0, now: (): number => running.ms };
+  const open = async (): Promise<RequestStore> => {
+    await commit.flush();
+    return await openRequestStore({ engine, commit, crc32, running }, 2);
+  };
+  const keys = async (): Promise<Uint8Array[]> => {
+    const found: Uint8Array[] = [];
+    for await (const [key] of engine.entries({ from: Uint8Array.of(9), to: Uint8Array.of(10) }))
+      found.push(key);
+    return found;
+  };
+  return { engine, running, open, keys };
+}
+
+test('keeps a request until the next generation is both full and older than the retry window', async () => {
+  const { running, open, keys } = newDisk();
+  const store = await open();
+  for (let stamp = 1; stamp <= 1_500; stamp++) add(store, stamp);
+  for (const stamp of [2_001, 2_002]) {
+    running.ms += retryWindowMs + 1;
+    add(store, stamp);
+  }
+  expect(store.has(place, idOf(1))).toBe(true);
+  expect((await open()).lookUp(place, idOf(1))).toEqual({ found: { body: 0xffff_ffff, stamp: 1 }, gaps: [] });
+  add(store, 2_003);
+  expect([1, 2_001, 2_003].map((stamp) => store.has(place, idOf(stamp)))).toEqual([false, true, true]);
+  await expect.poll(keys).toHaveLength(4);
+});
+
+test('merges the oldest gaps, and expires a gap after the retry window', async () => {
+  const { running, open } = newDisk();
+  const store = await open();
+  for (let at = 0; at <= 32; at++) {
+    running.ms = at;
+    store.add(place, { evicted: [], gap: gapAt(at * 10) });
+  }
+  running.ms = retryWindowMs + 2;
+  const { gaps } = (await open()).lookUp(place, idOf(1));
+  expect(gaps.slice(0, 2)).toEqual([{ after: 0, upTo: 11, isExpired: true }, gapAt(20)]);
+});
+
+test('does not mistake a corrupt entry for a missing one', async () => {
+  const { engine, open, keys } = newDisk();
+  add(await open(), 1);
+  await open();
+  for (const key of await keys())
+    await engine.write([{ kind: 'put', key, value: new Uint8Array(9) }], { sync: true });
+  expect((await open()).lookUp(place, idOf(1))).toBe(unreadableHistory);
+});
+
+test('forgets only the given buckets and partitions', async () => {
+  const { open } = newDisk();
+  const places = [placeOf('a'), placeOf('ab'), placeOf('ab', 2)];
+  for (const each of places) add(await open(), 1, each);
+  const store = await open();
+  await store.forgetBucket('a');
+  await store.forget((bucket, partition) => bucket === 'ab' && partition === 2);
+  expect(places.map((each) => store.has(each, idOf(1)))).toEqual([false, true, false]);
+});

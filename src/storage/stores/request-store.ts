@@ -1,0 +1,242 @@
+/**
+ * This store's request history for linearizable keys (core/linearizable/request-history.ts). Entries are written to the current
+ * generation and read from the last two, so old entries can be deleted without an index. Earlier releases ignore these entries.
+ *
+ * The layout must not change. A "key" is the bucket name, 0x00, the partition (4 bytes) and the record key's digest (8 bytes).
+ *
+ *   0x09                                     -> the current generation, its start time and its number of entries
+ *   0x09, generation (4 bytes), key          -> `after`, `upTo` and the time of each of the key's gaps
+ *   0x09, generation (4 bytes), key, ID hash -> the request's body checksum and version number
+ *
+ * Numbers are big-endian in engine keys and varints in values. Times are running times.
+ */
+
+import { ByteReader, ByteWriter, varintLength } from '../../core/binary.ts';
+import { type PartitionId, partitionId } from '../../core/identity.ts';
+import { bucketNameOf } from '../../core/layout/record-key.ts';
+import type { AskedKey } from '../../core/linearizable/owner-query.ts';
+import {
+  type HistoryChange,
+  type HistoryGap,
+  type HistoryLookup,
+  retryWindowMs,
+  unreadableHistory,
+} from '../../core/linearizable/request-history.ts';
+import { SharedWait } from '../../core/shared-wait.ts';
+import { digest64 } from '../../env/xxhash.ts';
+import type { KeyRange } from '../engine.ts';
+import { openValue, sealValue } from '../value-envelope.ts';
+import type { StoreDependencies } from './store-dependencies.ts';
+
+export interface RequestStoreDependencies extends Required<Omit<StoreDependencies, 'env'>> {
+  readonly running: { now(): number };
+}
+
+type Place = Pick<AskedKey, 'recordKey' | 'partition'>;
+type StoredGap = readonly [after: number, upTo: number, atMs: number];
+
+interface QueuedEntry {
+  readonly name: string;
+  readonly numbers: readonly number[];
+}
+
+const prefix = 0x09;
+const stateKey = Buffer.of(prefix);
+const allEntries = { from: generationKey(0), to: Uint8Array.of(prefix + 1) };
+const bucketOffset = 5;
+const noId = new Uint8Array(0);
+/** Beyond this number, a key's two oldest gaps are merged. */
+const gapsMax = 32;
+/** The entry count is saved this often. A count that is too low after a restart only makes the generation last longer. */
+const saveEveryEntries = 1_024;
+const pageEntries = 1_024;
+
+/** A generation ends once it has `generationEntries` entries and is older than the retry window. Rejects with EngineError. */
+export async function openRequestStore(
+  deps: RequestStoreDependencies,
+  generationEntries = 1_000_000,
+): Promise<RequestStore> {
+  // The entries are the authority on the generation, because the saved state may be corrupt.
+  let generation = 0;
+  for await (const [key] of deps.engine.entries({ ...allEntries, reverse: true, limit: 1, keysOnly: true }))
+    generation = Buffer.from(key).readUInt32BE(1);
+  return new RequestStore(deps, generation, generationEntries);
+}
+
+export class RequestStore {
+  readonly #deps: RequestStoreDependencies;
+  readonly #generationEntries: number;
+  /** The entries that the engine doesn't have yet. */
+  readonly #queued = new Map<string, QueuedEntry>();
+  // A failed write needs no handling here, because the store then rejects all further operations.
+  readonly #writes = new SharedWait<QueuedEntry>((entry) => {
+    if (this.#queued.get(entry.name) === entry) this.#queued.delete(entry.name);
+  });
+  readonly #closing = new AbortController();
+  #generation: number;
+  #startedMs: number;
+  #entries: number;
+  #cleanup: Promise<void> = Promise.resolve();
+  #onCleanupError: ((error: unknown) => void) | undefined;
+
+  /** Use `openRequestStore`. */
+  constructor(deps: RequestStoreDependencies, generation: number, generationEntries: number) {
+    this.#deps = deps;
+    this.#generationEntries = generationEntries;
+    this.#generation = generation;
+    const saved = this.#read(stateKey);
+    const [, startedMs, entries] = saved !== 'damaged' && saved?.[0] === generation ? saved : [];
+    this.#startedMs = startedMs ?? deps.running.now();
+    this.#entries = entries ?? 0;
+  }
+
+  /** Sets the listener for a failure to delete an old generation. The next generation's cleanup deletes what is left. */
+  onCleanupError(listener: (error: unknown) => void): void {
+    this.#onCleanupError = listener;
+  }
+
+  /** Returns true if the history has an entry for the request, even a corrupt one. Throws EngineError. */
+  has(place: Place, id: Uint8Array): boolean {
+    return this.#find(place, id) !== undefined;
+  }
+
+  /** Throws EngineError. */
+  lookUp(place: Place, id: Uint8Array): HistoryLookup {
+    const entry = this.#find(place, id);
+    const gaps = this.#gapsOf(place);
+    if (entry === 'damaged' || gaps === 'damaged') return unreadableHistory;
+    const expiredMs = this.#deps.running.now() - retryWindowMs;
+    return {
+      found: entry && { body: entry[0] as number, stamp: entry[1] as number },
+      gaps: gaps.map(([after, upTo, atMs]) => ({ after, upTo, isExpired: atMs < expiredMs })),
+    };
+  }
+
+  /** Queues a change. Call this before queueing the record, so that the change is durable first. Throws EngineError. */
+  add(place: Place, { evicted, gap }: HistoryChange): void {
+    if (gap !== undefined) this.#append(place, noId, this.#withGap(place, gap).flat());
+    for (const { id, body, stamp } of evicted) this.#append(place, id, [body, stamp]);
+  }
+
+  /** Deletes the history of keys that this node no longer stores. The deletion is not fsynced. Rejects with EngineError. */
+  forget(isGone: (bucket: string, partition: PartitionId) => boolean, signal?: AbortSignal): Promise<void> {
+    const matches = (key: Uint8Array): boolean => {
+      const bucket = bucketNameOf(key.subarray(bucketOffset));
+      return isGone(bucket, partitionId(Buffer.from(key).readUInt32BE(bucketOffset + bucket.length + 1)));
+    };
+    return this.#remove(allEntries, matches, signal);
+  }
+
+  /** Like `forget`, for a deleted bucket. A new bucket with the same name must not replay its requests. */
+  async forgetBucket(bucket: string, signal?: AbortSignal): Promise<void> {
+    for (const generation of new Set([Math.max(0, this.#generation - 1), this.#generation])) {
+      const bound = (end: number): Uint8Array =>
+        Uint8Array.of(...generationKey(generation), ...Buffer.from(bucket), end);
+      await this.#remove({ from: bound(0), to: bound(1) }, () => true, signal);
+    }
+  }
+
+  /** Stops deleting old generations. */
+  close(): Promise<void> {
+    this.#closing.abort();
+    return this.#cleanup;
+  }
+
+  #gapsOf(place: Place): StoredGap[] | 'damaged' {
+    const numbers = this.#find(place, noId) ?? [];
+    if (numbers === 'damaged') return numbers;
+    const gaps: StoredGap[] = [];
+    for (let at = 0; at < numbers.length; at += 3)
+      gaps.push(numbers.slice(at, at + 3) as [number, number, number]);
+    return gaps;
+  }
+
+  #withGap(place: Place, { after, upTo }: HistoryGap): StoredGap[] {
+    const nowMs = this.#deps.running.now();
+    const gaps = this.#gapsOf(place);
+    if (gaps === 'damaged') return [[0, upTo, nowMs]];
+    if (gaps.length >= gapsMax) {
+      const [one, other] = gaps.splice(0, 2) as [StoredGap, StoredGap];
+      gaps.unshift([Math.min(one[0], other[0]), Math.max(one[1], other[1]), Math.max(one[2], other[2])]);
+    }
+    return [...gaps, [after, upTo, nowMs]];
+  }
+
+  #find(place: Place, id: Uint8Array): readonly number[] | 'damaged' | undefined {
+    const current = this.#read(entryKey(this.#generation, place, id));
+    if (current !== undefined || this.#generation === 0) return current;
+    return this.#read(entryKey(this.#generation - 1, place, id));
+  }
+
+  #append(place: Place, id: Uint8Array, numbers: readonly number[]): void {
+    const { running } = this.#deps;
+    if (this.#entries >= this.#generationEntries && running.now() - this.#startedMs > retryWindowMs) {
+      const old = { from: allEntries.from, to: generationKey(this.#generation) };
+      this.#generation++;
+      this.#startedMs = running.now();
+      this.#entries = 0;
+      this.#cleanup = this.#cleanup
+        .then(() => this.#remove(old, () => true, this.#closing.signal))
+        .catch((error) => this.#onCleanupError?.(error));
+    }
+    this.#write(entryKey(this.#generation, place, id), numbers);
+    if (this.#entries++ % saveEveryEntries === 0)
+      this.#write(stateKey, [this.#generation, this.#startedMs, this.#entries]);
+  }
+
+  #read(key: Buffer): readonly number[] | 'damaged' | undefined {
+    const queued = this.#queued.get(key.toString('latin1'));
+    if (queued !== undefined) return queued.numbers;
+    const value = this.#deps.engine.get(key);
+    if (value === undefined) return undefined;
+    const payload = openValue(this.#deps.crc32, key, value);
+    if (payload === undefined) return 'damaged';
+    const reader = new ByteReader(payload);
+    const numbers: number[] = [];
+    while (reader.remaining > 0) numbers.push(reader.varint());
+    return numbers;
+  }
+
+  #write(key: Buffer, numbers: readonly number[]): void {
+    const { commit, crc32 } = this.#deps;
+    const writer = new ByteWriter(numbers.reduce((sum, number) => sum + varintLength(number), 0));
+    for (const number of numbers) writer.varint(number);
+    const entry = { name: key.toString('latin1'), numbers };
+    this.#queued.set(entry.name, entry);
+    const value = sealValue(crc32, key, writer.bytes);
+    this.#writes.add(commit.write({ kind: 'put', key, value }, { sync: true }), entry);
+  }
+
+  /** Works in pages, so that it neither delays other writes nor keeps an iterator open. */
+  async #remove(range: KeyRange, matches: (key: Uint8Array) => boolean, signal?: AbortSignal): Promise<void> {
+    const { engine, commit } = this.#deps;
+    let { from } = range;
+    while (signal?.aborted !== true) {
+      const page = engine.entries({ from, to: range.to, limit: pageEntries, keysOnly: true });
+      const keys: Uint8Array[] = [];
+      for await (const [key] of page) keys.push(key);
+      await Promise.all(
+        keys.filter(matches).map((key) => commit.write({ kind: 'delete', key }, { sync: false })),
+      );
+      if (keys.length < pageEntries) return;
+      from = Uint8Array.of(...(keys.at(-1) as Uint8Array), 0);
+    }
+  }
+}
+
+function generationKey(generation: number): Uint8Array {
+  return Uint8Array.of(prefix, generation >>> 24, generation >>> 16, generation >>> 8, generation);
+}
+
+function entryKey(generation: number, { recordKey, partition }: Place, id: Uint8Array): Buffer {
+  const bucket = bucketNameOf(recordKey);
+  const at = bucketOffset + bucket.length + 1;
+  // Uninitialized pooled memory is safe here, because every byte is written below.
+  const key = Buffer.allocUnsafe(at + 12 + id.length);
+  key.set(generationKey(generation));
+  key.write(`${bucket}\0`, bucketOffset, 'latin1');
+  key.writeUInt32BE(partition, at);
+  key.set(digest64(recordKey), at + 4);
+  key.set(id, at + 12);
+  return key;
+}

@@ -1,0 +1,232 @@
+/** Retries of linearizable writes whose request IDs are no longer in the key's record, on three nodes in virtual time. */
+
+import { afterEach, expect, test } from 'vitest';
+import { requestsMax } from '../../src/core/linearizable/applied-requests.ts';
+import { CreateBucketRequest, DeleteBucketRequest } from '../../src/gen/kindred/v1/cluster.ts';
+import {
+  BatchWriteRequest,
+  DeleteRequest,
+  GetRequest,
+  Operation,
+  PutRequest,
+  TouchRequest,
+  UpdateRequest,
+} from '../../src/gen/kindred/v1/kv.ts';
+import { ErrorReason, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
+import { releaseCommits } from '../../tools/releases.ts';
+import type { CallResult } from '../workload/client-transport.ts';
+import { linearizableBucket } from '../workload/workload-buckets.ts';
+import { EventOwner } from './kernel/scheduler.ts';
+import type { ClientConnection } from './world/client-connection.ts';
+import { Cluster } from './world/cluster.ts';
+import { type NodeProgram, releasedProgram, thisRelease } from './world/node-program.ts';
+import { calmDisk, calmNetwork, TestWorld } from './world/test-world.ts';
+
+const nodes = ['n1', 'n2', 'n3'];
+const bucket = linearizableBucket.name;
+const key = { bucket, key: btoa('k') };
+const value = { data: btoa('v') };
+const call = { timeoutMs: 2_000 };
+const replayed = { report: { replayed: true } };
+const applied = { report: { replayed: false } };
+const bugs: string[] = [];
+
+afterEach(() => expect(bugs.splice(0)).toEqual([]));
+
+const optionsOf = (id: string, retry = true) => ({ requestId: btoa(id.padEnd(16)), retry });
+
+class Scene {
+  /** The release that a node runs after its next start. */
+  program: NodeProgram = thisRelease;
+  readonly world = new TestWorld();
+  readonly cluster = new Cluster(
+    this.world,
+    {
+      seed: 1,
+      nodes,
+      partitions: 8,
+      network: calmNetwork,
+      disk: calmDisk,
+      clocks: [],
+      // A client with this profile makes the cluster create the linearizable bucket.
+      clients: [{ name: 'c1', seed: 1, operations: 0, profile: 'linearizer', pauseMs: 0, keys: [] }],
+      faults: [],
+      rarePaths: {},
+      repair: { comparisonMs: 2_000, graceMs: 20_000 },
+    },
+    (node, problem) => bugs.push(`${node}: ${problem}`),
+    () => this.program,
+  );
+  readonly #connections = this.cluster.connections('c1', new EventOwner('client', 4_000));
+  #down: readonly string[] = nodes;
+  #writes = 0;
+
+  static async start(program = thisRelease): Promise<Scene> {
+    const scene = new Scene();
+    scene.program = program;
+    await scene.setDown([]);
+    return scene;
+  }
+
+  get client(): ClientConnection {
+    return this.#connections.find(({ node }) => !this.#down.includes(node)) as ClientConnection;
+  }
+
+  /** Cuts the power of these nodes, and starts all others. */
+  async setDown(down: readonly string[]): Promise<void> {
+    for (const node of down) this.cluster.kill(node, 'power');
+    for (const node of this.#down) this.cluster.start(node);
+    this.#down = down;
+    await this.world.pass(6_000);
+  }
+
+  async succeed<Response>(request: Promise<CallResult<Response>>): Promise<Response> {
+    const result = await this.world.outcome(request);
+    if (result.kind === 'failed') throw new Error(result.message);
+    return result.response;
+  }
+
+  send(id: string, retry = true) {
+    return this.client.put(PutRequest.fromJSON({ key, value, options: optionsOf(id, retry) }), call);
+  }
+
+  put(id: string, retry = true) {
+    return this.succeed(this.send(id, retry));
+  }
+
+  /** Evicts every request from the record with concurrent writes. They are marked as retries, as they are over HTTP. */
+  async evict(write = (id: string): Promise<CallResult<unknown>> => this.send(id)): Promise<void> {
+    const writes = Array.from({ length: requestsMax * 2 + 8 }, () => write(`other-${this.#writes++}`));
+    for (const each of writes) expect(await this.succeed(each)).toMatchObject(applied);
+  }
+
+  async read() {
+    const { revision, versions } = await this.succeed(this.client.get(GetRequest.fromJSON({ key }), call));
+    return { revision, versions };
+  }
+}
+
+test('a late retry of any kind of write is replayed', async () => {
+  const scene = await Scene.start();
+  const { client } = scene;
+  const items: unknown[] = [];
+  const onItem = (item: unknown): void => void items.push(item);
+  const writes: Record<string, (options: object) => Promise<unknown>> = {
+    put: (options) => client.put(PutRequest.fromJSON({ key, value, options }), call),
+    conditional: (options) =>
+      client.put(PutRequest.fromJSON({ key, value, condition: { present: true }, options }), call),
+    delete: (options) => client.delete(DeleteRequest.fromJSON({ key, options }), call),
+    touch: (options) => client.touch(TouchRequest.fromJSON({ key, ttl: { seconds: 900 }, options }), call),
+    batch: (options) =>
+      client.batchWrite(
+        BatchWriteRequest.fromJSON({ mutations: [{ put: { key, value } }], options }),
+        call,
+        onItem,
+      ),
+    pipeline: (options) =>
+      client.pipeline([Operation.fromJSON({ put: { key, value, options } })], call, onItem),
+  };
+  for (const [name, write] of Object.entries(writes)) {
+    await scene.world.outcome(write(optionsOf(name, false)));
+    await scene.evict();
+    const before = await scene.read();
+    const response = await scene.world.outcome(write(optionsOf(name)));
+    expect(JSON.stringify([response, items.splice(0)]), name).toContain('"replayed":true');
+    expect(await scene.read(), name).toEqual(before);
+  }
+  // This is a first attempt that its own retry has overtaken.
+  expect(await scene.put('put', false)).toMatchObject(replayed);
+  expect(await scene.world.outcome(scene.send('delete'))).toMatchObject({
+    detail: { reason: ErrorReason.ERROR_REASON_REQUEST_ID_REUSED },
+  });
+});
+
+test('a retried increment of a busy counter counts once', async () => {
+  const scene = await Scene.start();
+  const add = (id: string) =>
+    scene.client.update(
+      UpdateRequest.fromJSON({ key, changes: [{ count: 1 }], options: optionsOf(id) }),
+      call,
+    );
+  await scene.succeed(add('late'));
+  await scene.evict(add);
+  const [, , retry] = [add('a'), add('b'), add('late')];
+  expect(await scene.succeed(retry)).toMatchObject(replayed);
+});
+
+test('retries keep working after every node has missed writes and lost power', async () => {
+  const scene = await Scene.start();
+  for (const node of nodes) {
+    await scene.setDown([node]);
+    const { revision } = await scene.put(node, false);
+    await scene.evict();
+    await scene.setDown([]);
+    await scene.evict();
+    expect(await scene.put(node), node).toMatchObject({ ...replayed, revision });
+  }
+  await scene.setDown(nodes);
+  await scene.setDown([]);
+  const before = await scene.read();
+  for (const id of nodes) await scene.world.outcome(scene.send(id));
+  expect(await scene.read()).toEqual(before);
+  expect(await scene.put('n3')).toMatchObject(replayed);
+  await scene.evict();
+});
+
+test('a retry fails with REQUEST_FORGOTTEN if no reachable replica has a complete history', async () => {
+  const scene = await Scene.start();
+  const plainPut = (id: string) => scene.send(id, false);
+  await scene.setDown(['n1']);
+  await scene.put('late');
+  await scene.evict();
+  await scene.setDown(['n2']);
+  await scene.evict(plainPut);
+  await scene.setDown(['n3']);
+  const before = await scene.read();
+  expect(await scene.world.outcome(scene.send('late'))).toMatchObject({
+    detail: {
+      reason: ErrorReason.ERROR_REASON_REQUEST_FORGOTTEN,
+      writeOutcome: WriteOutcome.WRITE_OUTCOME_UNKNOWN,
+    },
+  });
+  expect(await scene.read()).toEqual(before);
+  expect(await scene.put('first-attempt', false)).toMatchObject(applied);
+});
+
+test('a late retry does not bring back a key whose tombstone was collected', async () => {
+  const scene = await Scene.start();
+  await scene.put('late');
+  await scene.succeed(scene.client.delete(DeleteRequest.fromJSON({ key }), call));
+  await scene.world.pass(90_000);
+  expect(await scene.put('late')).toMatchObject(replayed);
+  expect((await scene.read()).versions).toEqual([]);
+  expect(await scene.put('prompt')).toMatchObject(applied);
+});
+
+test('a recreated bucket does not replay the requests of the deleted one', async () => {
+  const scene = await Scene.start();
+  await scene.put('again');
+  await scene.evict();
+  await scene.succeed(scene.client.deleteBucket(DeleteBucketRequest.fromJSON({ name: bucket }), call));
+  await scene.world.pass(20_000);
+  const settings = { conflict_policy: 'linearizable' };
+  await scene.succeed(
+    scene.client.createBucket(CreateBucketRequest.fromJSON({ name: bucket, settings }), call),
+  );
+  expect(await scene.put('again')).toMatchObject(applied);
+});
+
+test('prompt retries succeed throughout a rolling upgrade from 0.3.0', { tags: 'slow' }, async () => {
+  const scene = await Scene.start(await releasedProgram(releaseCommits['0.3.0']));
+  scene.program = thisRelease;
+  await scene.evict();
+  for (const node of nodes.toReversed()) {
+    await scene.setDown([node]);
+    await scene.evict();
+    await scene.setDown([]);
+    await scene.evict();
+  }
+  await scene.put('late');
+  await scene.evict();
+  expect(await scene.put('late')).toMatchObject(replayed);
+});
