@@ -187,7 +187,8 @@ export class ReplicatedWrite {
     if (outcome.kind === 'written') {
       const { dot, context, bytes, replayed, record } = outcome;
       const { state } = record;
-      this.#made = { dot, context, bytes, replayed, versionsHeld: siblingsIncluding(record, dot), state };
+      const versionsHeld = siblingsIncluding(record, dot, this.#deps.env.clock.wallMicros());
+      this.#made = { dot, context, bytes, replayed, versionsHeld, state };
       checkSiblings(this.#deps, bucket, recordKey, record);
       if (!replayed) this.#send(this.#made);
       if (stored === undefined) this.#stored(this.#made);

@@ -207,10 +207,10 @@ test('an expired attempt does not hide a live one', () => {
 });
 
 test('counts the siblings of a write, or returns 0 if it was superseded', () => {
-  expect(siblingsIncluding(record('a1', version('a1')), dot('a1'))).toBe(1);
+  expect(siblingsIncluding(record('a1', version('a1')), dot('a1'), 8)).toBe(1);
   const raced = record('a2 b1', version('a2', 'a1'), version('b1', 'a1', { value: undefined }));
-  expect(siblingsIncluding(raced, dot('a2'))).toBe(2);
-  expect(siblingsIncluding(raced, dot('a1'))).toBe(0);
+  expect(siblingsIncluding(raced, dot('a2'), 8)).toBe(2);
+  expect(siblingsIncluding(raced, dot('a1'), 8)).toBe(0);
   const counted = updateState(
     undefined,
     {
@@ -224,11 +224,12 @@ test('counts the siblings of a write, or returns 0 if it was superseded', () => 
     1,
   );
   const deletion = version('a1', '', { value: undefined });
-  expect(siblingsIncluding({ ...record('a1 b1', deletion), state: counted }, dot('a1'))).toBe(2);
+  expect(siblingsIncluding({ ...record('a1 b1', deletion), state: counted }, dot('a1'), 8)).toBe(2);
   const later = { ...deletion, writtenAt: 9 };
-  expect(siblingsIncluding({ ...record('a1 b1', later), state: counted }, dot('a1'))).toBe(1);
+  expect(siblingsIncluding({ ...record('a1 b1', later), state: counted }, dot('a1'), 8)).toBe(2);
+  expect(siblingsIncluding({ ...record('a1 b1', later), state: counted }, dot('a1'), 9)).toBe(1);
   const retried = record('a1 b1 c1', version('a1', '', request(1)), version('b1', 'c1', request(1)));
-  expect(siblingsIncluding(retried, dot('b1'))).toBe(1);
+  expect(siblingsIncluding(retried, dot('b1'), 8)).toBe(1);
 });
 
 test('a version is live until it expires, and a tombstone is never live', () => {

@@ -158,11 +158,9 @@ export function siblingsOf(record: VersionedRecord | undefined): number {
  * Returns the number of siblings, including `written`. A result above 1 means that there were concurrent writes. Returns 0
  * (unknown) if `written` has already been superseded.
  */
-export function siblingsIncluding(record: VersionedRecord, written: Dot): number {
-  const version = record.versions.find(({ dot }) => sameDot(dot, written));
-  if (version === undefined) return 0;
-  // To check whether the CRDT state has expired, treat the new version's timestamp as the current time.
-  return distinctVersions(record).length + (hasLiveState(record, version.writtenAt) ? 1 : 0);
+export function siblingsIncluding(record: VersionedRecord, written: Dot, nowMicros: number): number {
+  if (!holds(record, written)) return 0;
+  return distinctVersions(record).length + (hasLiveState(record, nowMicros) ? 1 : 0);
 }
 
 /** Returns the versions that survive a merge: those that both records have, and those that one record hasn't seen yet. */
