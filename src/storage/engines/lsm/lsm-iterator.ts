@@ -17,6 +17,12 @@ const pageBytes = 64 * 1024;
 const uncheckedEntriesMax = 2048;
 const uncheckedBytesMax = 4 * pageBytes;
 
+/**
+ * The engine stores this key, which sorts after every range. To leave a range, the library seeks to the database's last live key on
+ * the main thread. Without this key, each check could have to step over millions of deletions.
+ */
+export const sentinelKey: Uint8Array = Uint8Array.of(0xff, 0xff, 0xff, 0xff);
+
 export class LsmIterator {
   readonly #iterator: Iterator<unknown, Uint8Array, Uint8Array>;
   readonly #outsideRange: Uint8Array;

@@ -27,7 +27,7 @@ import { type LargeValueOptions, withLargeValues } from '../../value-files/large
 import { engineError, FailStop } from '../engine-failure.ts';
 import { withBriefSnapshot } from './brief-snapshot.ts';
 import { checkLsmFiles } from './lsm-check.ts';
-import { LsmIterator } from './lsm-iterator.ts';
+import { LsmIterator, sentinelKey } from './lsm-iterator.ts';
 import { completeRecovery } from './lsm-recovery.ts';
 import { applyRepair, planRepair } from './stale-read-repair.ts';
 
@@ -53,8 +53,8 @@ const flushAttemptsMax = 50;
 
 /** A dummy key that sorts after all real keys. Every flush deletes this key, so it may appear in a table's key range. */
 const unusedKey = Uint8Array.of(0xff);
-/** Sorts after `unusedKey`, so no table contains it. */
-const beyondTables = Uint8Array.of(0xff, 0xff);
+/** Sorts after `sentinelKey`, so no table contains it. */
+const beyondTables = Uint8Array.of(...sentinelKey, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 
@@ -113,6 +113,7 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     });
     await completeRecovery(level, files.logs);
     const repair = await applyRepair(level, rewrites);
+    await level.put(sentinelKey, noValue);
     const deletion = timers === undefined ? undefined : new DeferredDeletion(folder, timers);
     return new LsmEngine(level, lock, path, { mark, tailDropped: files.tailDropped, repair, deletion });
   } catch (cause) {
