@@ -10,6 +10,9 @@ import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { ScanningNode } from '../scan/scan-stream.ts';
 import { exportRecords, exportService } from './export-service.ts';
 
+type Dependencies = Parameters<typeof exportService>[0];
+type Options = Parameters<typeof exportService>[1];
+
 /** Stubs for an empty bucket. */
 const ofNothing = {
   env: new FakeEnv(),
@@ -57,8 +60,6 @@ test.each(['read', 'inspect'])('an export ends when the %s permission is revoked
     },
     describe: () => ({ identity: 'backup' }),
   } as unknown as CallerRights;
-  type Dependencies = Parameters<typeof exportService>[0];
-  type Options = Parameters<typeof exportService>[1];
   const port = await startClientPort({
     access: { verify: () => undefined, rightsOf: () => rights },
     services: [exportService(ofNothing as unknown as Dependencies, {} as Options)],
@@ -66,6 +67,28 @@ test.each(['read', 'inspect'])('an export ends when the %s permission is revoked
   const { channel, exports } = clientsOf(port.address);
   const messages = exports.export({ range: {} })[Symbol.asyncIterator]();
   await expect(messages.next()).rejects.toMatchObject({ code: 7 });
+  channel.close();
+  await port.stop();
+});
+
+test('an import buffers no pieces for a caller that may not import', async () => {
+  const rights = {
+    isAuthenticated: true,
+    objection: () => undefined,
+    refusal: () => ({ kind: 'permission-denied', identity: 'reader', permission: 'write:*' }),
+    grants: () => [{ verbs: ['read'], bucket: '*', prefix: '' }],
+    describe: () => ({ identity: 'reader' }),
+  } as unknown as CallerRights;
+  const dependencies = { ...ofNothing, layoutVersion: () => 1 } as unknown as Dependencies;
+  const port = await startClientPort({
+    access: { verify: () => undefined, rightsOf: () => rights },
+    services: [exportService(dependencies, {} as Options)],
+  });
+  const { channel, exports } = clientsOf(port.address);
+  async function* requests() {
+    yield { piece: Uint8Array.of(1), continues: true };
+  }
+  await expect(exports.import(requests())[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: 7 });
   channel.close();
   await port.stop();
 });

@@ -146,7 +146,9 @@ export async function* csvRows(
 ): AsyncGenerator<readonly (Row | BadRow)[], void> {
   const { delimiter, first, above } = findLayout(input, options, usual);
   const hasHeader = options.headerLine !== 0;
-  const header = hasHeader ? first.cells : withoutMarker(first.cells, 2).map((_, index) => String(index + 1));
+  const header = hasHeader
+    ? first.cells
+    : first.cells.filter((cell, at) => at < 2 || cell !== ESCAPE_MARKER).map((_, index) => String(index + 1));
   const columns = new Columns(header, `${input.name}, line ${first.line}`);
   if (above.length > 0) note(`${input.name}: skipped the text above the header in line ${first.line}`);
   const splitter = new CellSplitter(delimiter, lineBreakOf(input.head), options.hasQuotes);
@@ -160,7 +162,7 @@ export async function* csvRows(
   const rowOf = (row: Cells): Row | BadRow => {
     last = row;
     const { line } = row;
-    let cells = withoutMarker(row.cells, columns.width);
+    let cells = withoutMarker(row.cells, columns);
     const isEscaped = cells !== row.cells;
     if (hasHeader && !isEscaped && isSame(cells, header))
       return { line, problem: 'the row repeats the header' };
@@ -188,9 +190,12 @@ export async function* csvRows(
     );
 }
 
-/** Removes the marker of an escaped row, which follows the `width` named columns. Returns `cells` itself if there is no marker. */
-function withoutMarker(cells: string[], width: number): string[] {
-  return cells[width]?.trim() === ESCAPE_MARKER ? cells.toSpliced(width, 1) : cells;
+/** Clears the marker of an escaped row, which counts only in a column without a name. Returns `cells` itself if there is none. */
+function withoutMarker(cells: string[], { width, unnamed }: Columns): string[] {
+  const index = cells.findIndex(
+    (cell, at) => (at >= width || unnamed.includes(at)) && cell.trim() === ESCAPE_MARKER,
+  );
+  return index < 0 ? cells : cells.with(index, '');
 }
 
 function isSame(cells: readonly string[], header: readonly string[]): boolean {

@@ -119,6 +119,7 @@ test.each<[string, Options, string[]]>([
   ['[{"_id":{"$numberLong":"7"},"v":1}]', { keyTemplate: 'u:{_id}', valueField: 'v' }, ['u:7=1']],
   ["key,value\n'=a,''b\n", {}, ["'=a=''b"]],
   ['\ufeff"key";"value";""\r\n"a";"\'=1";"kindred:escaped"\r\n"b";"\'=1";""\r\n', {}, ['a==1', "b='=1"]],
+  [",value,key\nkindred:escaped,'=1,a\n", {}, ['a==1']],
   ["a,'=1,kindred:escaped\nb,2\n", { headerLine: 0 }, ['a==1', 'b=2']],
   ["key,value,note\na,'=1,kindred:escaped\n", { valueField: 'value' }, ["a='=1"]],
 ])('the key and value of %j with %j', async (content, options, entries) => {
