@@ -26,7 +26,7 @@ let endpoint: string;
 let maps: number[];
 /** The node's state when a backup starts. */
 let current = { epoch: 7, buckets: ['carts'] };
-/** Buckets whose next export fails as if their replicas were down. */
+/** Buckets whose next export fails with a transient error. */
 const unreachable = new Set<string>();
 const requested: string[] = [];
 
@@ -50,9 +50,7 @@ beforeAll(async () => {
     async *export({ range }, context) {
       requested.push(range?.bucket ?? '');
       if (unreachable.delete(range?.bucket ?? ''))
-        failureOf(Status.UNAVAILABLE, 'down', { reason: ErrorReason.ERROR_REASON_NOT_ENOUGH_REPLICAS })(
-          context,
-        );
+        failureOf(Status.UNAVAILABLE, 'down', { reason: ErrorReason.ERROR_REASON_NODE_DRAINING })(context);
       if (range?.bucket === 'denied') throw new ServerError(Status.PERMISSION_DENIED, 'needs inspect');
       const topologyEpoch = maps.shift() ?? 7;
       const reason = ErrorReason.ERROR_REASON_BUCKET_UNKNOWN;

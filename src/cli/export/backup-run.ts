@@ -177,8 +177,6 @@ export async function runBackup(
       if (waits && failures.has(name) && !options.signal.aborted)
         options.note(`retrying bucket ${name}: ${failures.get(name)?.message}`);
       const failure = await save(name, waits);
-      // If no endpoint responds, every other bucket would fail in the same way.
-      if (failure?.isEndpointSpecific === true) break;
       // Wait for an outage only once, however many buckets it affects.
       if (failure !== undefined && isTransientFailure(failure)) waits = false;
     }
