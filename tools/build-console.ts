@@ -17,6 +17,7 @@ const fingerprintFile = join(root, 'console/.built');
 const inputs = [
   'console/{index.html,buf.gen.yaml,public/*}',
   'console/src/**/*.{ts,tsx,css}',
+  'src/core/merge/*.ts',
   'proto/kindred/v1/*.proto',
   'package.json',
   'tools/build-console.ts',

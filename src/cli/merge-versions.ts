@@ -24,54 +24,13 @@ export function largestOf(versions: readonly Version[]): Version {
   );
 }
 
-/** Returns the distinct lines in order of first appearance. The result ends with a newline if any of `texts` does. */
-export function unionOfLines(texts: readonly string[]): string {
-  const lines = new Set<string>();
-  for (const text of texts) {
-    for (const line of text.replace(/\n$/, '').split('\n')) if (text !== '') lines.add(line);
-  }
-  const end = texts.some((text) => text.endsWith('\n')) ? '\n' : '';
-  return `${[...lines].join('\n')}${lines.size === 0 ? '' : end}`;
-}
-
 export function oldestFirst(versions: readonly Version[]): Version[] {
   return [...versions].sort((a, b) => compareWritten(a, b) || compareByDot(a, b));
-}
-
-/** Builds the document to edit, with the versions between conflict markers as in a source code merge. */
-export function conflictDocument(texts: readonly string[], names: readonly string[]): string {
-  const parts = texts.map(
-    (text, index) => `${MARKER_START} [${index + 1}] ${names[index] ?? ''}\n${withEnd(text)}`,
-  );
-  return `${parts.join('')}${MARKER_END}\n`;
-}
-
-/**
- * Returns true if the edited text still has a complete or partial conflict marker. A line from one of the `originals` doesn't
- * count, unless it looks exactly like a generated marker.
- */
-export function hasConflictMarkers(text: string, originals: readonly string[]): boolean {
-  const known = new Set(originals.flatMap(linesOf));
-  return linesOf(text).some((line) => {
-    if (!line.startsWith(MARKER_START) && !line.startsWith(MARKER_END)) return false;
-    return line === MARKER_END || line.startsWith(`${MARKER_START} [`) || !known.has(line);
-  });
-}
-
-function linesOf(text: string): string[] {
-  return text.split('\n').map((line) => line.trimEnd());
 }
 
 function valuesElseAll(versions: readonly Version[]): readonly Version[] {
   const values = versions.filter((version) => dataOf(version) !== undefined);
   return values.length > 0 ? values : versions;
-}
-
-const MARKER_START = '<<<<<<<';
-const MARKER_END = '>>>>>>>';
-
-function withEnd(text: string): string {
-  return text === '' || text.endsWith('\n') ? text : `${text}\n`;
 }
 
 function greatest(versions: readonly Version[], compare: (a: Version, b: Version) => number): Version {

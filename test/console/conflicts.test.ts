@@ -146,6 +146,37 @@ test('a merge keeps the metadata and expiry, and a write that arrives in the mea
   expect(tab.errors).toEqual([]);
 });
 
+test('merges JSON by field, requires a decision on a conflict, and shows what each sibling loses', async () => {
+  await createSiblings('json/cart', [
+    '{"id":9007199254740993,"items":["eggs"],"note":"ring"}',
+    '{"id":9007199254740993,"items":["bread"],"note":"$& knock"}',
+  ]);
+  await using tab = await open('conflicts', { prefix: 'json/', key: 'json/cart' });
+  const { page } = tab;
+  expect(await page.getByLabel('Merged value').inputValue()).toContain('<<<<<<< [1] note');
+  expect(await page.getByRole('button', { name: 'Review the merge' }).isDisabled()).toBe(true);
+  expect(await tab.violations()).toEqual([]);
+  await page
+    .getByRole('button', { name: /^Use sibling . for note/ })
+    .last()
+    .click();
+  await click(page, 'Review the merge');
+  const dialog = page.getByRole('dialog');
+  expect(await dialog.locator('pre').textContent()).toMatch(/"eggs",\s+"bread"/);
+  const losses = await dialog.getByRole('listitem').allInnerTexts();
+  expect(losses.map((text) => text.replace(/^Sibling . /, '')).sort()).toEqual([
+    'loses nothing.',
+    'loses:\nnote: "ring"',
+  ]);
+  expect(await tab.violations()).toEqual([]);
+  await click(dialog, 'Store the merge');
+  await page.getByText('the conflict is resolved').waitFor();
+  expect(await textsOf('json/cart')).toEqual([
+    '{"id":9007199254740993,"items":["eggs","bread"],"note":"$& knock"}',
+  ]);
+  expect(tab.errors).toEqual([]);
+});
+
 test('a scan stops at 200 keys, and resumes without repeating any', async () => {
   const keys = Array.from({ length: 205 }, (_, index) => `many/${index}`);
   for (let at = 0; at < keys.length; at += 20) {

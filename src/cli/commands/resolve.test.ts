@@ -122,3 +122,35 @@ test('resolve rejects edited text that is not UTF-8, and ignores a byte-order ma
   expect((await edit('printf "\\357\\273\\277tea" > "$1"')).code).toBe(0);
   expect(node.asked.puts.map((put) => put.value?.data)).toEqual([bytes('tea')]);
 });
+
+function respondWithSiblings(...texts: string[]): void {
+  const versions = texts.map((text, index) => versionOf(text, { replica: index + 1, counter: 1 }, index));
+  node.responses.get = (request) =>
+    request.options?.minContext.length ? found('x') : { ...raced(), versions };
+}
+
+const storedTexts = (): string[] => node.asked.puts.map((put) => new TextDecoder().decode(put.value?.data));
+
+test('--merge and the prompt combine JSON, while --pick union and --edit treat it as lines', async () => {
+  respondWithSiblings('{"ids":[9007199254740993]}', '{"ids":[2]}');
+  await run(['resolve', 'k', '--merge']);
+  await run(['resolve', 'k'], { input: 'm\n', terminal: true, asked: true });
+  await run(['resolve', 'k', '--pick', 'union']);
+  await run(['resolve', 'k', '--edit'], { environment: { EDITOR: "sed -i '/^[<>]/d'" } });
+  expect(storedTexts()).toEqual([
+    '{"ids":[9007199254740993,2]}',
+    '{"ids":[9007199254740993,2]}',
+    '{"ids":[9007199254740993]}\n{"ids":[2]}',
+    '{"ids":[9007199254740993]}\n{"ids":[2]}\n',
+  ]);
+});
+
+test('--merge stores nothing until every conflicting field is decided, and reports the losses', async () => {
+  respondWithSiblings('{"size":"S","a":1}', '{"size":"L","b":2}');
+  const undecided = await run(['resolve', 'k', '--merge']);
+  expect([undecided.code, undecided.err]).toEqual([5, expect.stringContaining('disagree on size')]);
+  const edit = (EDITOR: string) => run(['resolve', 'k', '--merge', '--edit'], { environment: { EDITOR } });
+  expect((await edit('true')).code).toBe(5);
+  expect((await edit("sed -i '/^[<>]/d;/S/d'")).err).toContain('sibling [1] loses size: "S"');
+  expect(storedTexts()).toEqual(['{"size":"L","a":1,"b":2}']);
+});

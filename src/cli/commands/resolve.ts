@@ -3,12 +3,17 @@
  * is never lost: it remains as a sibling, and the command reports it.
  */
 
-import { spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { createInterface } from 'node:readline/promises';
 import { type Command, Option } from 'commander';
+import { escapeControls } from '../../core/control-characters.ts';
+import {
+  draftMerge,
+  lossesOf,
+  mergeProblem,
+  type TextSibling,
+  textToStore,
+} from '../../core/merge/sibling-merge.ts';
+import { conflictDocument, hasConflictMarkers, unionOfLines } from '../../core/merge/text-merge.ts';
 import {
   GetRequest,
   KeyValueServiceDefinition,
@@ -25,16 +30,9 @@ import {
   type WriteFlags,
   writeOptionsOf,
 } from '../client/request-options.ts';
+import { editedText } from '../editor.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
-import {
-  conflictDocument,
-  hasConflictMarkers,
-  largestOf,
-  latestOf,
-  oldestFirst,
-  type Pick,
-  unionOfLines,
-} from '../merge-versions.ts';
+import { largestOf, latestOf, oldestFirst, type Pick } from '../merge-versions.ts';
 import { decodeText, toBase64Url } from '../output/bytes-text.ts';
 import {
   bodyPreview,
@@ -56,6 +54,7 @@ import { type CommandContext, type CommandRun, clientAction } from '../run-comma
 interface ResolveFlags extends WriteFlags {
   readonly pick?: Pick;
   readonly choose?: number;
+  readonly merge?: boolean;
   readonly edit?: boolean;
   readonly allowEmpty?: boolean;
 }
@@ -76,6 +75,8 @@ export function addResolveCommand(program: Command, context: CommandContext): vo
         '\nBy default, the command shows the siblings side by side and asks you to choose one. Choosing a\n' +
           'deletion deletes the key, but "--pick latest" chooses a deletion only if there is no other sibling.\n' +
           'If another client writes the key in the meantime, that write is kept and the command tells you.\n\n' +
+          '--merge combines JSON objects field by field, JSON arrays by union, and other text by line. If a\n' +
+          'field has different values, nothing is stored. Add --edit to choose between them in the draft.\n\n' +
           'With --edit, nothing is stored if the result is empty or still contains a marker line. The command\n' +
           'then tells you where it saved your text.',
       ),
@@ -92,6 +93,12 @@ export function addResolveCommand(program: Command, context: CommandContext): vo
       new Option('--choose <number>', 'resolve without a prompt, using the sibling with this number')
         .argParser(parseCount)
         .conflicts('edit'),
+    )
+    .addOption(
+      new Option(
+        '--merge',
+        'combine the fields and array items of JSON siblings, or the lines of other text',
+      ).conflicts(['pick', 'choose']),
     )
     .option('--edit', 'merge the siblings in $VISUAL or $EDITOR')
     .option('--allow-empty', 'store the result of --edit even if it is empty')
@@ -121,7 +128,7 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
   if (choice.kind === 'none') {
     run.print({ ...unresolved, versions: before.versions.map(versionJson), context }, () =>
       run.note(
-        'nothing was changed: resolve the key with --pick latest|largest|union, --choose NUMBER or --edit',
+        'nothing was changed: resolve the key with --merge, --pick latest|largest|union, --choose NUMBER or --edit',
       ),
     );
     return CLIENT_EXIT.conflict;
@@ -218,6 +225,8 @@ async function choose(
 ): Promise<Choice> {
   if (flags.pick !== undefined) return pick(flags.pick, versions);
   if (flags.choose !== undefined) return chosen(versions, flags.choose);
+  if (flags.merge === true)
+    return merge(terminal, versions, flags.edit === true ? 'always' : 'never', flags.allowEmpty === true);
   if (flags.edit === true) return edit(terminal, versions, flags.allowEmpty === true);
   if (flags.json === true) return { kind: 'none' };
   terminal.out(siblingTable(versions, terminal));
@@ -271,7 +280,7 @@ function textsOf(versions: readonly Version[]): string[] {
     const text = decodeText(dataOf(version) ?? new Uint8Array());
     if (text === undefined) {
       throw new UsageError(
-        'cannot merge lines, because a sibling is not text: use --pick latest|largest, --choose, or put with --file',
+        'cannot merge, because a sibling is not text: use --pick latest|largest, --choose, or put with --file',
       );
     }
     return text;
@@ -292,11 +301,12 @@ async function ask(
   try {
     for (;;) {
       const response = await lines.question(
-        `Choose a sibling for ${keyText} (1-${versions.length}), e to edit, u for the union of lines, or q to quit: `,
+        `Choose a sibling for ${keyText} (1-${versions.length}), m to merge, e to edit, u for the union of lines, or q to quit: `,
       );
       const word = response.trim().toLowerCase();
       if (word === 'q' || word === '') return { kind: 'none' };
-      if (word === 'e') return await edit(terminal, versions, allowEmpty);
+      if (word === 'm') return merge(terminal, versions, 'on-conflict', allowEmpty);
+      if (word === 'e') return edit(terminal, versions, allowEmpty);
       if (word === 'u') return pick('union', versions);
       const version = versions[Number(word) - 1];
       if (/^\d+$/.test(word) && version !== undefined) {
@@ -314,13 +324,46 @@ async function ask(
   }
 }
 
-/** Opens the siblings in the user's editor. If the result is unusable, keeps the file and prints its path. */
-async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty: boolean): Promise<Choice> {
-  const editor = terminal.environment['VISUAL'] || terminal.environment['EDITOR'];
-  if (!editor)
-    throw new UsageError(
-      '--edit requires $VISUAL or $EDITOR; alternatively, use --pick, --choose, or put with --context',
-    );
+function merge(
+  terminal: Terminal,
+  versions: readonly Version[],
+  editing: 'always' | 'on-conflict' | 'never',
+  allowEmpty: boolean,
+): Choice {
+  const texts = textsOf(versions);
+  const siblings = oldestFirst(versions).flatMap((version): TextSibling[] => {
+    const choice = valueOfVersion(version);
+    if (choice.kind !== 'value') return [];
+    const index = versions.indexOf(version);
+    return [{ number: index + 1, text: texts[index] as string, contentType: choice.value.contentType }];
+  });
+  if (siblings.length === 0) return { kind: 'deletion' };
+  const { text: draft, conflicts } = draftMerge(siblings);
+  if (conflicts.length > 0 && editing === 'never') {
+    const names = shortList(conflicts.map(({ name }) => name));
+    terminal.err(`the siblings disagree on ${names}: use --merge --edit to decide\n`);
+    return { kind: 'none' };
+  }
+  const text =
+    conflicts.length > 0 || editing === 'always'
+      ? editedText(terminal, draft, allowEmpty, (edited) =>
+          edited.trim() === '' ? undefined : mergeProblem(edited, siblings),
+        )
+      : draft;
+  if (text === undefined) return { kind: 'none' };
+  for (const sibling of siblings) {
+    const lost = lossesOf(sibling.text, text);
+    if (lost.length > 0) terminal.err(`sibling [${sibling.number}] loses ${shortList(lost)}\n`);
+  }
+  return merged(textToStore(text, siblings), versions);
+}
+
+function shortList(parts: readonly string[]): string {
+  const shown = parts.slice(0, 10).map((part) => escapeControls(part.replace(/^(.{80}).+/su, '$1…')));
+  return shown.join(', ') + (parts.length > shown.length ? ` and ${parts.length - shown.length} more` : '');
+}
+
+function edit(terminal: Terminal, versions: readonly Version[], allowEmpty: boolean): Choice {
   const names = new ReplicaNames(dotsOf(versions));
   const texts = textsOf(versions);
   const document = conflictDocument(
@@ -331,32 +374,10 @@ async function edit(terminal: Terminal, versions: readonly Version[], allowEmpty
       ),
     ),
   );
-  const folder = mkdtempSync(join(tmpdir(), 'kindred-resolve-'));
-  const path = join(folder, 'merge.txt');
-  let keep = false;
-  const reject = (why: string): Choice => {
-    keep = existsSync(path) && !['', document].includes(readFileSync(path, 'utf8').trimStart());
-    terminal.err(`${why}${keep ? `; your text is saved in ${path}` : ''}\n`);
-    return { kind: 'none' };
-  };
-  try {
-    writeFileSync(path, document, { mode: 0o600 });
-    // Use a shell, as git does, because $EDITOR may include arguments ("code --wait").
-    const result = spawnSync('/bin/sh', ['-c', `${editor} "$1"`, 'sh', path], { stdio: 'inherit' });
-    if (result.error !== undefined) throw new UsageError(`${editor}: ${result.error.message}`);
-    if (result.status !== 0) return reject(`${editor} exited with ${result.status ?? result.signal}`);
-    if (!existsSync(path)) return reject(`${editor} removed the file`);
-    // Some editors add a byte order mark at the start of the file, or save the file in an encoding other than UTF-8.
-    const text = decodeText(readFileSync(path))?.replace(/^\ufeff/, '');
-    if (text === undefined) return reject('the result is not valid UTF-8: set your editor to save as UTF-8');
-    if (hasConflictMarkers(text, texts))
-      return reject('the result still contains the conflict markers <<<<<<< or >>>>>>>');
-    if (text.trim() === '' && !allowEmpty)
-      return reject(
-        'the result is empty; use --allow-empty to store it, or "kindred delete" to delete the key',
-      );
-    return merged(text, versions);
-  } finally {
-    if (!keep) rmSync(folder, { recursive: true, force: true });
-  }
+  const text = editedText(terminal, document, allowEmpty, (edited) =>
+    hasConflictMarkers(edited, texts)
+      ? 'the result still contains the conflict markers <<<<<<< or >>>>>>>'
+      : undefined,
+  );
+  return text === undefined ? { kind: 'none' } : merged(text, versions);
 }

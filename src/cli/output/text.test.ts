@@ -2,20 +2,14 @@ import fc from 'fast-check';
 import picocolors from 'picocolors';
 import { expect, test } from 'vitest';
 import { parseConfig, parseMemberFlag } from '../../config/parse-config.ts';
+import { conflictDocument, hasConflictMarkers, unionOfLines } from '../../core/merge/text-merge.ts';
 import { Version } from '../../gen/kindred/v1/types.ts';
 import { DEFAULT_ENDPOINT, parseEndpoints } from '../client/client.ts';
 import { LatencyHistogram } from '../client/load-run.ts';
 import { exitCodeOf, startAdvice } from '../commands/server.ts';
 import { lineFormatter } from '../dev/merged-log.ts';
 import { busyPorts, planPorts } from '../dev/port-plan.ts';
-import {
-  conflictDocument,
-  hasConflictMarkers,
-  largestOf,
-  latestOf,
-  oldestFirst,
-  unionOfLines,
-} from '../merge-versions.ts';
+import { largestOf, latestOf, oldestFirst } from '../merge-versions.ts';
 import {
   bytesText,
   decodeText,

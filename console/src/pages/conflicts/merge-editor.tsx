@@ -1,10 +1,13 @@
 import { GitMerge } from 'lucide-react';
 import { type ReactElement, useDeferredValue, useMemo, useState } from 'react';
+import { mergeProblem } from '../../../../src/core/merge/sibling-merge.ts';
+import { sentence } from '../../api/failure.ts';
 import type { Value } from '../../gen/kindred/v1/types_pb.ts';
 import { Button } from '../../ui/button.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
-import { draftsOf, mergedValue, mergeProblem, type Sibling } from './merges.ts';
+import { draftsOf, mergedValue, type Sibling, textSiblingsOf } from './merges.ts';
+import { OpenConflicts } from './open-conflicts.tsx';
 
 interface EditorProps {
   readonly siblings: readonly Sibling[];
@@ -18,7 +21,12 @@ export function MergeEditor({ siblings, onMerge }: EditorProps): ReactElement {
   const [edits, setEdits] = useState<Readonly<Record<number, string>>>({});
   const text = edits[start] ?? drafts[start]?.text ?? '';
   const checked = useDeferredValue(text);
-  const problem = useMemo(() => mergeProblem(checked, siblings), [checked, siblings]);
+  const texts = useMemo(() => textSiblingsOf(siblings), [siblings]);
+  const problem = useMemo(
+    () => (texts.length === 0 ? undefined : mergeProblem(checked, texts)),
+    [checked, texts],
+  );
+  const setText = (next: string): void => setEdits({ ...edits, [start]: next });
   if (drafts.length === 0) {
     return (
       <Card
@@ -30,7 +38,7 @@ export function MergeEditor({ siblings, onMerge }: EditorProps): ReactElement {
   return (
     <Card
       title="Merge"
-      description="Edit a value that replaces all of these siblings."
+      description="Edit a value that replaces all of these siblings. A merged draft also brings back anything that only one writer removed."
       actions={
         <label className="row muted">
           Start from
@@ -54,15 +62,16 @@ export function MergeEditor({ siblings, onMerge }: EditorProps): ReactElement {
         rows={Math.max(4, text.split('\n', 16).length + 1)}
         spellCheck={false}
         value={text}
-        onChange={({ target }) => setEdits({ ...edits, [start]: target.value })}
+        onChange={({ target }) => setText(target.value)}
       />
-      {problem !== undefined && <Notice tone="warning">{problem}</Notice>}
+      <OpenConflicts conflicts={drafts[start]?.conflicts ?? []} text={text} onChange={setText} />
+      {problem !== undefined && <Notice tone="warning">{sentence(problem)}</Notice>}
       <div className="row">
         <Button
           variant="primary"
           icon={GitMerge}
           disabled={problem !== undefined}
-          onClick={() => mergeProblem(text, siblings) ?? onMerge(mergedValue(text, siblings))}
+          onClick={() => mergeProblem(text, texts) ?? onMerge(mergedValue(text, siblings))}
         >
           Review the merge
         </Button>

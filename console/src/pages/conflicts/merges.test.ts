@@ -2,15 +2,7 @@ import { create } from '@bufbuild/protobuf';
 import { expect, test } from 'vitest';
 import { VersionSchema } from '../../gen/kindred/v1/types_pb.ts';
 import { bytesOf, utf8Of } from '../../text/bytes.ts';
-import {
-  draftsOf,
-  expiryOf,
-  largestOf,
-  mergedValue,
-  mergeProblem,
-  type Sibling,
-  siblingsOf,
-} from './merges.ts';
+import { draftsOf, expiryOf, largestOf, lostParts, mergedValue, type Sibling, siblingsOf } from './merges.ts';
 
 /** Each sibling is a text or a deletion, the second in which it was written, and the second in which it expires. */
 function siblings(...rows: [text: string | undefined, written: number, expires?: number][]): Sibling[] {
@@ -37,22 +29,30 @@ function siblings(...rows: [text: string | undefined, written: number, expires?:
 
 test('the union starts with the oldest lines and ignores deletions', () => {
   const all = siblings(['milk\nbread', 2], [undefined, 3], ['milk\neggs\n', 1]);
-  expect(draftsOf(all)[0]).toEqual({ label: 'Union of lines', text: 'milk\neggs\nbread\n' });
+  expect(draftsOf(all)[0]).toMatchObject({ label: 'Union of lines', text: 'milk\neggs\nbread\n' });
   expect(largestOf(all)?.number).toBe(1);
 });
 
-test('JSON starts from the latest sibling with its exact numbers, and binary values have no draft', () => {
+test('JSON starts from a merge with the exact numbers, and binary values have no draft', () => {
   const drafts = draftsOf(siblings(['[9007199254740993]', 2], ['[]', 1]));
-  expect(drafts.map(({ label }) => label)).toEqual(['Sibling 1', 'Sibling 2', 'All siblings']);
+  expect(drafts.map(({ label }) => label)).toEqual([
+    'Merged fields',
+    'Sibling 1',
+    'Sibling 2',
+    'All siblings',
+  ]);
   expect(drafts[0]?.text).toContain('9007199254740993');
   expect(draftsOf(siblings(['a', 1], ['\0', 2]))).toEqual([]);
 });
 
-test('rejects leftover markers and broken JSON, but not a marker that a sibling contains', () => {
-  const texts = siblings(['>>>>>>> quote', 1], ['b', 2]);
-  expect(mergeProblem(draftsOf(texts).at(-1)?.text ?? '', texts)).toMatch(/^Remove the lines/);
-  expect(mergeProblem('>>>>>>> quote\nb', texts)).toBeUndefined();
-  expect(mergeProblem('{', siblings(['{}', 1], ['[]', 2]))).toMatch(/not valid JSON/);
+test('the losses include metadata and binary values', () => {
+  const all = siblings(['a\nb', 1], ['\0', 2], ['a', 3], [undefined, 4]);
+  expect(all.map((sibling) => lostParts(sibling, all[2]?.value))).toEqual([
+    ['b', 'Metadata at=1'],
+    ['1 B of binary data', 'Metadata at=2'],
+    [],
+    [],
+  ]);
 });
 
 test('a merge keeps the metadata and line breaks of the latest value', () => {

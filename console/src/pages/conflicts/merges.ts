@@ -1,11 +1,19 @@
 /** The ways to resolve siblings. They match `kindred resolve`. */
 
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import {
+  draftMerge,
+  isJson,
+  lossesOf,
+  type TextSibling,
+  textToStore,
+} from '../../../../src/core/merge/sibling-merge.ts';
+import { conflictOf, type MergeDraft, unionOfLines } from '../../../../src/core/merge/text-merge.ts';
 import type { PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
 import type { Value, Version } from '../../gen/kindred/v1/types_pb.ts';
-import { bytesOf } from '../../text/bytes.ts';
+import { bytesOf, utf8Of } from '../../text/bytes.ts';
 import { jsonProblem, prettyJson } from '../../text/values.ts';
-import { microsOf, textOf } from '../../text/versions.ts';
+import { microsOf, previewOf, textOf } from '../../text/versions.ts';
 
 export interface Sibling {
   /** The position in the response, starting at 1, as `kindred resolve --choose` counts. */
@@ -23,8 +31,8 @@ export function siblingsOf(versions: readonly Version[]): Sibling[] {
   return versions.map((version, index) => {
     const value = version.body.case === 'value' ? version.body.value : undefined;
     const text = textOf(version);
-    const isJson = text !== undefined && /^\s*[[{]/.test(text) && jsonProblem(text) === undefined;
-    return { number: index + 1, version, value, text, json: isJson ? prettyJson(text) : undefined };
+    const isDocument = text !== undefined && /^\s*[[{]/.test(text) && jsonProblem(text) === undefined;
+    return { number: index + 1, version, value, text, json: isDocument ? prettyJson(text) : undefined };
   });
 }
 
@@ -41,55 +49,62 @@ export function largestOf(siblings: readonly Sibling[]): Sibling | undefined {
     .at(-1);
 }
 
-export interface Draft {
+export interface Draft extends MergeDraft {
   readonly label: string;
-  readonly text: string;
 }
 
-const markerStart = '<<<<<<<';
-const markerEnd = '>>>>>>>';
-
-/** Returns the texts that a merge can start from, with the best first. The list is empty if a value is binary. */
-export function draftsOf(siblings: readonly Sibling[]): Draft[] {
+/** Returns the siblings that have a value, from oldest to newest. The list is empty if a value is binary. */
+export function textSiblingsOf(siblings: readonly Sibling[]): TextSibling[] {
   const values = valuesOf(siblings);
   if (values.some(({ text }) => text === undefined)) return [];
-  const texts = values.map(({ text, json }) => json ?? text ?? '');
-  const single = values.map(({ number }, index) => ({
-    label: `Sibling ${number}`,
-    text: texts[index] ?? '',
+  return values.map(({ number, text = '', value }) => ({
+    number,
+    text,
+    contentType: value?.contentType ?? '',
   }));
-  if (values.length < 2) return single;
-  const marked = single.map(({ label, text }, index) => {
-    return `${markerStart} [${values[index]?.number}] ${label}\n${text.replace(/\n$/, '')}\n`;
-  });
-  const all = { label: 'All siblings', text: `${marked.join('')}${markerEnd}\n` };
-  // The union of the lines of JSON documents is not JSON.
-  if (values.every(({ json }) => json !== undefined)) return [...single.reverse(), all];
-  const union = unionOfLines(values.map(({ text }) => text ?? ''));
-  return [{ label: 'Union of lines', text: union }, ...single.reverse(), all];
 }
 
-function unionOfLines(texts: readonly string[]): string {
-  const lines = new Set(texts.flatMap((text) => (text === '' ? [] : text.replace(/\n$/, '').split('\n'))));
-  return [...lines].join('\n') + (texts.some((text) => text.endsWith('\n')) ? '\n' : '');
+/** Returns the texts that a merge can start from, with the best first. */
+export function draftsOf(siblings: readonly Sibling[]): Draft[] {
+  const texts = textSiblingsOf(siblings);
+  const single = texts.map(({ number, text }) => ({
+    number,
+    label: `Sibling ${number}`,
+    text: siblings[number - 1]?.json ?? text,
+    conflicts: [],
+  }));
+  if (texts.length < 2) return single;
+  const whole = conflictOf('', single);
+  const union = unionOfLines(texts.map(({ text }) => text));
+  return [
+    ...(texts.some(isJson) ? [{ label: 'Merged fields', ...draftMerge(texts) }] : []),
+    // The union of the lines of JSON documents is not JSON.
+    ...(texts.every(isJson) ? [] : [{ label: 'Union of lines', text: union, conflicts: [] }]),
+    ...single.toReversed(),
+    { label: 'All siblings', text: whole.marked, conflicts: [whole] },
+  ];
 }
 
-/** Returns why the edited text can't be stored, if there is a reason. */
-export function mergeProblem(text: string, siblings: readonly Sibling[]): string | undefined {
-  const linesOf = (whole = ''): string[] => whole.split('\n').map((line) => line.trimEnd());
-  const markers = linesOf(text).filter((line) => line.startsWith(markerStart) || line.startsWith(markerEnd));
-  const stored = new Set(markers.length === 0 ? [] : siblings.flatMap((sibling) => linesOf(sibling.text)));
-  if (markers.some((line) => !stored.has(line))) {
-    return `Remove the lines that start with ${markerStart} or ${markerEnd}.`;
-  }
-  const latest = valuesOf(siblings).at(-1);
-  const requiresJson = latest?.json !== undefined && /json/i.test(latest.value?.contentType ?? '');
-  const problem = requiresJson ? jsonProblem(text) : undefined;
-  return problem && `The content type is JSON, but the merged value is not valid JSON: ${problem}.`;
+/** Returns the parts of a sibling that the result lacks. The result is undefined if the key is deleted. */
+export function lostParts({ version, value, text }: Sibling, result: Value | undefined): string[] {
+  if (version.body.case === 'deleted') return [];
+  if (value === undefined || result === undefined) return [previewOf(version)];
+  const { data, contentType, metadata } = value;
+  const isSame =
+    data.length === result.data.length && data.every((byte, index) => byte === result.data[index]);
+  const lost = text === undefined ? [previewOf(version)] : lossesOf(text, utf8Of(result.data) ?? '');
+  return [
+    ...(isSame ? [] : lost),
+    ...(contentType === '' || contentType === result.contentType ? [] : [`Content type ${contentType}`]),
+    ...Object.entries(metadata)
+      .filter(([name, entry]) => result.metadata[name] !== entry)
+      .map(([name, entry]) => `Metadata ${name}=${entry}`),
+  ];
 }
 
 /** Returns the edited text with the content type and metadata of the latest value. */
-export function mergedValue(text: string, siblings: readonly Sibling[]): Value {
+export function mergedValue(edited: string, siblings: readonly Sibling[]): Value {
+  const text = textToStore(edited, textSiblingsOf(siblings));
   const latest = valuesOf(siblings).at(-1) as Sibling;
   // A text area converts every line break to a line feed.
   const usesCrlf = latest.text?.includes('\r\n') === true && !/(?<!\r)\n/.test(latest.text);

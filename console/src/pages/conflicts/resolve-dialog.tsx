@@ -9,8 +9,10 @@ import type { Value } from '../../gen/kindred/v1/types_pb.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { utf8Of } from '../../text/bytes.ts';
 import { plural, sizeText } from '../../text/format.ts';
-import { previewOf, timeText } from '../../text/versions.ts';
+import { timeText } from '../../text/versions.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
+import { ValueView } from '../../ui/value-view.tsx';
+import { Losses } from './losses.tsx';
 import { expiryOf, type Sibling, valuesOf } from './merges.ts';
 
 export interface Resolution {
@@ -60,20 +62,19 @@ export function ResolveDialog(props: ResolveProps): ReactElement {
       title={`${action}?`}
       action={action}
       destructive={value === undefined}
+      wide={value !== undefined}
       run={run}
       onClose={onClose}
     >
       <p>
-        This permanently discards {plural(discarded.length, 'sibling')} of{' '}
-        <code>{keyLabel(target).replace(/(?<=^.{120}).+/su, '…')}</code>:
+        This permanently replaces the {plural(siblings.length, 'sibling')} of <code>{keyLabel(target)}</code>{' '}
+        with {value === undefined ? 'a deletion.' : 'this value:'}
       </p>
-      <ul className="conflicts-discarded">
-        {discarded.slice(0, 5).map(({ number, version }) => (
-          <li key={number}>
-            <strong>Sibling {number}</strong> <code>{previewOf(version)}</code>
-          </li>
+      {value !== undefined && <ValueView version={{ body: { case: 'value', value } }} />}
+      <ul className="conflicts-summary" aria-label="What each sibling loses">
+        {discarded.map((sibling) => (
+          <Losses key={sibling.number} sibling={sibling} result={value} />
         ))}
-        {discarded.length > 5 && <li>and {discarded.length - 5} more</li>}
       </ul>
       {value !== undefined && (
         <p>

@@ -1,0 +1,76 @@
+/** Parses JSON into a tree that keeps the text of every number, because `JSON.parse` rounds integers above 2^53. */
+
+export type Json =
+  | { readonly kind: 'scalar'; readonly text: string }
+  | { readonly kind: 'array'; readonly items: readonly Json[] }
+  | { readonly kind: 'object'; readonly fields: ReadonlyMap<string, Json> };
+
+export type ParsedJson =
+  | { readonly kind: 'parsed'; readonly json: Json }
+  /** An `unsupported` text is valid JSON that repeats a name in an object or is nested too deeply. */
+  | { readonly kind: 'invalid' | 'unsupported'; readonly problem: string };
+
+const depthMax = 64;
+const tokenPattern = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\]]|[^\s,:{}[\]]+/g;
+
+export function parseJson(text: string): ParsedJson {
+  try {
+    JSON.parse(text);
+  } catch (error) {
+    return { kind: 'invalid', problem: (error as SyntaxError).message };
+  }
+  // The text is valid, so the tokens can leave out commas and colons.
+  const tokens = text.matchAll(tokenPattern);
+  const next = (): string => tokens.next().value?.[0] as string;
+  let problem: string | undefined;
+  function read(first: string, depth: number): Json {
+    if (depth > depthMax) problem = `it is nested more than ${depthMax} levels deep`;
+    if (first === '[') {
+      const items: Json[] = [];
+      for (let token = next(); token !== ']' && !problem; token = next()) items.push(read(token, depth + 1));
+      return { kind: 'array', items };
+    }
+    if (first !== '{') return { kind: 'scalar', text: first };
+    const fields = new Map<string, Json>();
+    for (let token = next(); token !== '}' && !problem; token = next()) {
+      const name = JSON.parse(token) as string;
+      if (fields.has(name)) problem = `the field ${token} appears twice`;
+      fields.set(name, read(next(), depth + 1));
+    }
+    return { kind: 'object', fields };
+  }
+  const json = read(next(), 0);
+  return problem === undefined ? { kind: 'parsed', json } : { kind: 'unsupported', problem };
+}
+
+export function compactJson(json: Json): string {
+  if (json.kind === 'scalar') return json.text;
+  if (json.kind === 'array') return `[${json.items.map(compactJson)}]`;
+  return `{${[...json.fields].map(([name, field]) => `${JSON.stringify(name)}:${compactJson(field)}`)}}`;
+}
+
+/** Returns the same text for values that differ only in the order of fields, in string escapes, or as `1.0` differs from `1`. */
+export function identityOf(json: Json): string {
+  if (json.kind === 'array') return `[${json.items.map(identityOf)}]`;
+  if (json.kind === 'object') {
+    return `{${[...json.fields].map(([name, field]) => `${JSON.stringify(name)}:${identityOf(field)}`).sort()}}`;
+  }
+  if (json.text.startsWith('"')) return JSON.stringify(JSON.parse(json.text));
+  return json.text.replace(/(?:\.|(\.\d*[1-9]))0+$/, '$1');
+}
+
+/** Returns the items that `others` lacks. An item that appears twice needs two matches. */
+export function missingItems<Item>(
+  items: readonly Item[],
+  others: readonly Item[],
+  identify: (item: Item) => string,
+): Item[] {
+  const unmatched = Map.groupBy(others, identify);
+  return items.filter((item) => unmatched.get(identify(item))?.pop() === undefined);
+}
+
+/** Extends a path such as `address.city`. The path of the whole value is empty. */
+export function fieldPath(path: string, name: string): string {
+  const step = /^[\w$-]+$/.test(name) ? name : JSON.stringify(name);
+  return path === '' ? step : `${path}.${step}`;
+}
