@@ -6,9 +6,11 @@ import './ui/base.css';
 import './ui/components.css';
 import { queryClient } from './api/query-client.ts';
 import { App } from './shell/app.tsx';
+import { guardBrowserNavigation } from './shell/drafts.ts';
 import { applyStoredTheme } from './shell/theme.ts';
 
 applyStoredTheme();
+guardBrowserNavigation();
 createRoot(document.getElementById('root') as HTMLElement).render(
   <StrictMode>
     <QueryClientProvider client={queryClient}>

@@ -62,3 +62,12 @@ async function violationsOf(page: Page): Promise<string[]> {
   }
   return found;
 }
+
+/** Runs an action that must open one of the browser's own prompts, and responds to that prompt. */
+export async function respondToPrompt(
+  page: Page,
+  response: 'accept' | 'dismiss',
+  action: () => Promise<unknown>,
+): Promise<void> {
+  await Promise.all([page.waitForEvent('dialog').then((prompt) => prompt[response]()), action()]);
+}

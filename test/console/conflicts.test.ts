@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ConsistencyLevel, type Value, type Version } from '../../src/gen/kindred/v1/types.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
-import { consoleFlags, launchBrowser, openTab, type Tab } from './browser.ts';
+import { consoleFlags, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
 
 let cluster: RealCluster;
 let browser: Browser;
@@ -174,6 +174,21 @@ test('merges JSON by field, requires a decision on a conflict, and shows what ea
   expect(await textsOf('json/cart')).toEqual([
     '{"id":9007199254740993,"items":["eggs","bread"],"note":"$& knock"}',
   ]);
+  expect(tab.errors).toEqual([]);
+});
+
+test('asks before a link, a new scan or a new read discards an edited merge', async () => {
+  await createSiblings('unsaved', ['a', 'b']);
+  await using tab = await open('conflicts', { prefix: 'unsaved', key: 'unsaved' });
+  const { page } = tab;
+  await page.getByLabel('Merged value').fill('my work');
+  const leave = (): Promise<void> => page.getByRole('link', { name: 'Nodes' }).click();
+  for (const action of [leave, () => click(page, 'Scan'), () => click(page, 'Read again')]) {
+    await respondToPrompt(page, 'dismiss', action);
+    expect(await page.getByLabel('Merged value').inputValue()).toBe('my work');
+  }
+  await respondToPrompt(page, 'accept', leave);
+  await page.getByRole('heading', { name: 'Nodes', level: 1 }).waitFor();
   expect(tab.errors).toEqual([]);
 });
 

@@ -11,7 +11,7 @@ import type { Browser, Locator, Page, Route } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
-import { consoleFlags, launchBrowser, openTab, type Tab } from './browser.ts';
+import { consoleFlags, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
 
 let cluster: RealCluster;
 let node: RealNode;
@@ -216,6 +216,34 @@ test('Escape keeps a changed draft, and a dialog stays open until its write has 
   await page.getByRole('dialog').getByText('The change may have been applied.').waitFor();
   await submit('Save');
   expect(await read('draft')).toBe('changed');
+});
+
+test('asks before the Back button or a reload discards a draft', async () => {
+  await write(url('unsaved'), 'stored');
+  await open({ prefix: 'unsaved' });
+  await list().getByRole('link', { name: 'unsaved' }).click();
+  await button('Edit').click();
+  await field('Value').fill('my work');
+  for (const script of ['history.back()', 'location.reload()']) {
+    await respondToPrompt(page, 'dismiss', () => page.evaluate(script));
+    expect(await field('Value').inputValue()).toBe('my work');
+    expect(await page.evaluate('location.search')).toContain('key=unsaved');
+  }
+  await respondToPrompt(page, 'accept', () => page.evaluate('history.back()'));
+  await page.getByRole('heading', { name: 'Select a key' }).waitFor();
+});
+
+test('keys that differ only in spaces look different in the list and in a confirmation', async () => {
+  for (const key of ['sp a', 'sp  a', 'sp a ']) await write(url(key), 'v');
+  await open({ prefix: 'sp ', key: 'sp a ' });
+  await expect
+    .poll(async () => (await list().getByRole('link').allInnerTexts()).sort())
+    .toEqual(['sp a', 'sp a\\x20', 'sp\\x20\\x20a']);
+  expect(await list().locator('[aria-current]').textContent()).toBe('sp a\\x20');
+  await button('Delete').click();
+  await page.getByRole('dialog').getByText('sp a\\x20').waitFor();
+  await submit('Delete');
+  expect([(await fetch(url('sp a '))).status, await read('sp a')]).toEqual([404, 'v']);
 });
 
 test("a value that replaces a deleted key gets the bucket's default TTL", async () => {

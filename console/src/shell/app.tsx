@@ -7,6 +7,7 @@ import { usePermissions, useSession } from '../api/session.ts';
 import { AccessMode } from '../gen/kindred/v1/access_pb.ts';
 import { Page } from '../ui/page.tsx';
 import { Denied, Empty, ErrorState, Loading } from '../ui/states.tsx';
+import { confirmDiscard, guardedNavigation } from './drafts.ts';
 import { ErrorBoundary } from './error-boundary.tsx';
 import { Layout } from './layout.tsx';
 import { hasPlayground, type PageEntry, pages, playground } from './pages.ts';
@@ -20,8 +21,8 @@ export function App(): ReactElement {
   }
   if (wantsSignIn) return <SignIn onCancel={() => setWantsSignIn(false)} />;
   return (
-    <Router base="/console" searchHook={useEscapedSearch}>
-      <Layout onSignIn={() => setWantsSignIn(true)}>
+    <Router base="/console" searchHook={useEscapedSearch} aroundNav={guardedNavigation}>
+      <Layout onSignIn={() => setWantsSignIn(confirmDiscard())}>
         <Routes />
       </Layout>
     </Router>

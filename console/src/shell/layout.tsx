@@ -6,6 +6,7 @@ import { storedToken, storeToken } from '../api/token.ts';
 import { AccessMode } from '../gen/kindred/v1/access_pb.ts';
 import { IconButton } from '../ui/button.tsx';
 import { Brand } from './brand.tsx';
+import { confirmDiscard } from './drafts.ts';
 import { pages } from './pages.ts';
 import './shell.css';
 import { toggleTheme } from './theme.ts';
@@ -62,6 +63,7 @@ export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
 
 /** Reloads the page, so that no data of this identity stays in memory. */
 function signOut(): void {
+  if (!confirmDiscard()) return;
   storeToken(undefined);
   location.assign('/console/');
 }

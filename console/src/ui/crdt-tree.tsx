@@ -1,7 +1,7 @@
 import { X } from 'lucide-react';
 import { type ReactElement, type ReactNode, useState } from 'react';
 import type { MergedValue } from '../gen/kindred/v1/types_pb.ts';
-import { keyText } from '../text/bytes.ts';
+import { keyText, pathText } from '../text/bytes.ts';
 import { countText } from '../text/format.ts';
 import { Badge } from './badge.tsx';
 import { Button } from './button.tsx';
@@ -49,7 +49,7 @@ export function CrdtTree({ value, path = [], controls }: CrdtTreeProps): ReactEl
       <Limited items={fields}>
         {([name, field]) => (
           <div key={name} className="crdt-field" data-nested={Object.keys(field.fields).length > 0}>
-            <code>{name}</code>
+            <code>{pathText([name])}</code>
             <CrdtTree value={field} path={[...path, name]} controls={controls} />
             {controls?.forField([...path, name])}
           </div>

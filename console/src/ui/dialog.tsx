@@ -1,5 +1,6 @@
 import { useMutation } from '@tanstack/react-query';
 import { type ReactElement, type ReactNode, useEffect, useId, useRef, useState } from 'react';
+import { useDraftGuard } from '../shell/drafts.ts';
 import { Button } from './button.tsx';
 import { Notice, WriteFailure } from './states.tsx';
 
@@ -47,7 +48,7 @@ interface ActionDialogProps extends DialogProps {
   readonly action: string;
   readonly destructive?: boolean;
   readonly disabled?: boolean;
-  /** If true, Escape doesn't close the dialog, so that one key press can't discard the user's work. */
+  /** If true, Escape doesn't close the dialog and navigation asks first, so that one key press can't discard the user's work. */
   readonly hasChanges?: boolean;
   run(): Promise<unknown>;
 }
@@ -65,6 +66,7 @@ export function ActionDialog(props: ActionDialogProps): ReactElement {
   } = props;
   const mutation = useMutation({ mutationFn: run, onSuccess: dialog.onClose });
   const [hasEscaped, setHasEscaped] = useState(false);
+  useDraftGuard(hasChanges);
   const onEscape = (): void => {
     if (mutation.isPending) return;
     if (hasChanges) setHasEscaped(true);

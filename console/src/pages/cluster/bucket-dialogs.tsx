@@ -30,6 +30,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
     <ActionDialog
       title={isNew ? 'Create a bucket' : `Change bucket ${name}`}
       wide
+      hasChanges={(isNew && name !== '') || Object.keys(settings).length > 0}
       action={isNew ? 'Create' : 'Save'}
       disabled={!mayAdminister || (!isNew && Object.keys(settings).length === 0)}
       run={() =>

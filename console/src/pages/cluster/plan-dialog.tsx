@@ -5,6 +5,7 @@ import { type ReactElement, useState } from 'react';
 import { cluster } from '../../api/clients.ts';
 import { failureOf } from '../../api/failure.ts';
 import { type ClusterMember, type ClusterStatus, MemberState } from '../../gen/kindred/v1/cluster_pb.ts';
+import { confirmDiscard, useDraftGuard } from '../../shell/drafts.ts';
 import { Button } from '../../ui/button.tsx';
 import { Dialog } from '../../ui/dialog.tsx';
 import { NodeName } from '../../ui/node.tsx';
@@ -33,6 +34,7 @@ interface PlanProps {
 
 export function PlanDialog({ status, down, initial, onClose }: PlanProps): ReactElement {
   const [draft, setDraft] = useState(initial);
+  useDraftGuard(draft !== initial);
   const planning = useMutation({
     mutationFn: (request: PlanRequest) => cluster.planChange(request, { timeoutMs: 60_000 }),
   });
@@ -48,7 +50,7 @@ export function PlanDialog({ status, down, initial, onClose }: PlanProps): React
   const request = requestOf(draft, status.members, down);
   const waiting = status.members.filter(({ state }) => state === MemberState.WAITING);
   return (
-    <Dialog title="Plan a membership change" wide onClose={onClose}>
+    <Dialog title="Plan a membership change" wide onClose={() => confirmDiscard() && onClose()}>
       <form
         className="stack"
         onSubmit={(event) => {

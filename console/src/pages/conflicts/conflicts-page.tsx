@@ -4,6 +4,7 @@ import { useSearchParams } from 'wouter';
 import { guardedKey, keyOfQuery } from '../../api/keys.ts';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
+import { confirmDiscard } from '../../shell/drafts.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
 import { BucketSelect, usePermittedBuckets } from '../../ui/bucket-select.tsx';
@@ -43,6 +44,7 @@ function ConflictSearch(): ReactElement {
         aria-label="Find conflicts"
         onSubmit={(event) => {
           event.preventDefault();
+          if (!confirmDiscard()) return;
           setQuery(typed === '' ? { bucket } : { bucket, prefix: typed });
           setScans(scans + 1);
         }}

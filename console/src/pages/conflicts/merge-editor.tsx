@@ -3,6 +3,7 @@ import { type ReactElement, useDeferredValue, useMemo, useState } from 'react';
 import { mergeProblem } from '../../../../src/core/merge/sibling-merge.ts';
 import { sentence } from '../../api/failure.ts';
 import type { Value } from '../../gen/kindred/v1/types_pb.ts';
+import { useDraftGuard } from '../../shell/drafts.ts';
 import { Button } from '../../ui/button.tsx';
 import { Card } from '../../ui/page.tsx';
 import { Notice } from '../../ui/states.tsx';
@@ -20,6 +21,7 @@ export function MergeEditor({ siblings, onMerge }: EditorProps): ReactElement {
   /** The edited texts by draft, so that a look at another draft doesn't lose them. */
   const [edits, setEdits] = useState<Readonly<Record<number, string>>>({});
   const text = edits[start] ?? drafts[start]?.text ?? '';
+  useDraftGuard(drafts.some((draft, index) => (edits[index] ?? draft.text) !== draft.text));
   const checked = useDeferredValue(text);
   const texts = useMemo(() => textSiblingsOf(siblings), [siblings]);
   const problem = useMemo(

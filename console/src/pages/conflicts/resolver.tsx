@@ -8,6 +8,7 @@ import { keyValue } from '../../api/clients.ts';
 import { guardedKey, keyLabel, keyMessage } from '../../api/keys.ts';
 import { usePermissions } from '../../api/session.ts';
 import { type GetResponse, GetResponse_State } from '../../gen/kindred/v1/kv_pb.ts';
+import { confirmDiscard } from '../../shell/drafts.ts';
 import { keyLink, type LinkedKey } from '../../shell/links.ts';
 import { hexOf } from '../../text/values.ts';
 import { Button } from '../../ui/button.tsx';
@@ -57,7 +58,7 @@ export function Resolver({ target, onRead }: ResolverProps): ReactElement {
               Show the history
             </Link>
           )}
-          <Button small icon={RefreshCw} onClick={() => void query.refetch()}>
+          <Button small icon={RefreshCw} onClick={() => confirmDiscard() && void query.refetch()}>
             Read again
           </Button>
         </div>

@@ -5,7 +5,7 @@ import { Minus, Pencil, Plus, Trash2 } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
 import { Attempts } from '../../api/attempts.ts';
 import type { MergedValue } from '../../gen/kindred/v1/types_pb.ts';
-import { keyText } from '../../text/bytes.ts';
+import { keyText, pathText } from '../../text/bytes.ts';
 import { Button, IconButton } from '../../ui/button.tsx';
 import { type CrdtControls, CrdtTree, type CrdtType, crdtTypeNames } from '../../ui/crdt-tree.tsx';
 import { Field } from '../../ui/field.tsx';
@@ -57,7 +57,7 @@ export function CrdtEditor({ target, value, onWritten }: CrdtEditorProps): React
       />
     ),
     forField(path) {
-      const name = `the field ${path.join('.')}`;
+      const name = `the field ${pathText(path)}`;
       const removal: ChangeInit = { path: [...path], change: { case: 'remove', value: true } };
       return (
         <span className="data-controls">
@@ -117,7 +117,7 @@ interface ValueControlsProps {
 
 function ValueControls({ draft, onApply, onOpen }: ValueControlsProps): ReactElement {
   const { type, path, text } = draft;
-  const name = path.length === 0 ? `the ${crdtTypeNames[type].toLowerCase()}` : path.join('.');
+  const name = path.length === 0 ? `the ${crdtTypeNames[type].toLowerCase()}` : pathText(path);
   if (type === 'flag') {
     const action = text === 'true' ? 'Enable' : 'Disable';
     return (
@@ -162,7 +162,7 @@ function ChangeDialog({ target, draft: initial, isNew, ...events }: ChangeDialog
   const [draft, setDraft] = useState(initial);
   const change = isNew && draft.field === '' ? undefined : changeOf(draft);
   const name =
-    draft.path.length === 0 ? `the ${crdtTypeNames[draft.type].toLowerCase()}` : draft.path.join('.');
+    draft.path.length === 0 ? `the ${crdtTypeNames[draft.type].toLowerCase()}` : pathText(draft.path);
   return (
     <WriteDialog
       title={isNew ? 'Add a field' : `Change ${name}`}

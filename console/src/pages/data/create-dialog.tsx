@@ -3,6 +3,7 @@ import type { Write } from '../../api/attempts.ts';
 import { guardedKey } from '../../api/keys.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
+import { releaseDrafts } from '../../shell/drafts.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
 import { durationText } from '../../text/format.ts';
@@ -47,7 +48,10 @@ export function CreateDialog({ scope, bucket, onCreated, onClose }: CreateDialog
       wide
       inputs={[name, kind, form, changeDraft, ttl]}
       prepare={create && (async () => create(await absentTarget(address, bucket)))}
-      onWritten={() => onCreated(address)}
+      onWritten={() => {
+        releaseDrafts();
+        onCreated(address);
+      }}
       onClose={onClose}
     >
       <Field

@@ -1,7 +1,7 @@
 /** The Data page. Its URL holds the bucket, the prefix, the group and the selected key. */
 
 import { Database, Lock, MousePointerClick, Plus } from 'lucide-react';
-import { type ReactElement, useMemo, useState } from 'react';
+import { type ReactElement, useEffect, useMemo, useState } from 'react';
 import { useLocation, useSearchParams } from 'wouter';
 import { guardedKey } from '../../api/keys.ts';
 import { useBuckets } from '../../api/queries.ts';
@@ -28,13 +28,23 @@ export function DataPage(): ReactElement {
   const bucketsQuery = useBuckets();
   const buckets = usePermittedBuckets('read');
   const [isCreating, setIsCreating] = useState(false);
+  useEffect(() => {
+    // The Back button can change the bucket, and the form must not move to another one.
+    const close = (): void => setIsCreating(false);
+    addEventListener('popstate', close);
+    return () => removeEventListener('popstate', close);
+  }, []);
   const name = params.get('bucket') || (buckets?.[0]?.name ?? 'default');
   const bucket = buckets?.find((candidate) => candidate.name === name);
   const group = params.get('group') ?? '';
-  const selected = params.get('key') || undefined;
+  const selectedKey = keyOfText(params.get('key') ?? '');
+  const selected = keyText(selectedKey) || undefined;
   const readable = may('read', name) ? [''] : prefixes('read', name).map(keyText);
   const prefix =
-    params.get('prefix') ?? readable.find((text) => selected?.startsWith(text)) ?? readable[0] ?? '';
+    params.get('prefix') ??
+    readable.find((text) => keyOfText(text).every((byte, index) => byte === selectedKey[index])) ??
+    readable[0] ??
+    '';
   const scope: Scope = useMemo(
     () => ({ bucket: name, prefix: keyOfText(prefix), group: group === '' ? undefined : keyOfText(group) }),
     [name, prefix, group],
