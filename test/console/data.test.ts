@@ -5,6 +5,7 @@
  */
 
 import { execFile } from 'node:child_process';
+import { readFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
 import { createClient } from 'nice-grpc';
 import type { Browser, Locator, Page, Route } from 'playwright-core';
@@ -90,7 +91,7 @@ test('the first page load transfers less than 300 KB and contacts no other host'
   expect(fresh.errors).toEqual([]);
 });
 
-test('loads pages while scrolling, filters by prefix and lists a group in order', async () => {
+test('loads more keys on request, filters by prefix and lists a group in order', async () => {
   const keys = [
     ...Array.from({ length: 250 }, (_, index) => ({ key: Buffer.from(`page/${index}`) })),
     ...['b', 'c', 'a'].map((name) => ({ group: Buffer.from('chat/1'), groupKey: Buffer.from(name) })),
@@ -98,13 +99,9 @@ test('loads pages while scrolling, filters by prefix and lists a group in order'
   const mutations = keys.map((key) => ({ op: { $case: 'put', value: { key, value: {} } } as const }));
   for await (const { status } of node.keyValue.batchWrite({ mutations })) expect(status).toBeUndefined();
   await open({ prefix: 'page/' });
-  await list().getByText('Keys outside a group come in no particular order.').waitFor();
-  await expect
-    .poll(async () => {
-      await page.evaluate(`document.querySelector('.data-rows').scrollTop = 1e6`);
-      return await list().getByRole('heading').textContent();
-    })
-    .toBe('250 keys');
+  await button('page/ 100+ keys').waitFor();
+  await button('Load more').click();
+  await button('page/ 250 keys').waitFor();
   expect(await list().getByRole('link').count()).toBeLessThan(50);
 
   await page.getByLabel('Prefix').fill('page/24');
@@ -118,6 +115,74 @@ test('loads pages while scrolling, filters by prefix and lists a group in order'
   await page.keyboard.press('Enter');
   await detail().getByText('The value is empty.').waitFor();
   expect(new URL(page.url()).search).toBe('?bucket=default&group=chat%2F1&key=b');
+});
+
+test('sorts the keys, and groups them as a tree', async () => {
+  const keys = ['tree/a:1', 'tree/a:2', 'tree/b/x', 'tree/b/y', 'tree/c'];
+  for (const key of keys) await write(url(key), 'v');
+  const lines = (): Promise<string[]> => list().locator('li code').allTextContents();
+  await open({ prefix: 'tree', key: 'tree/b/y' });
+  await expect.poll(lines).toEqual(['tree/', 'a:', 'b/', 'x', 'y', 'c']);
+  await button('b/ 2 keys').click();
+  for (const key of ['ArrowUp', 'ArrowRight']) await page.keyboard.press(key);
+  await expect.poll(lines).toEqual(['tree/', 'a:', '1', '2', 'b/', 'c']);
+  await list().getByRole('link', { name: '2', exact: true }).click();
+  await detail().getByRole('heading', { name: 'tree/a:2' }).waitFor();
+  expect(await tab.violations()).toEqual([]);
+  await button('List').click();
+  await expect.poll(lines).toEqual(keys);
+  await button('Tree').click();
+  await list().getByRole('link', { name: 'Show only tree/b/' }).click();
+  await expect.poll(lines).toEqual(['tree/b/', 'x', 'y']);
+});
+
+test('uploads and downloads a binary value of the maximum size, without a text area', async () => {
+  const buffer = Buffer.alloc(2 ** 20, Uint8Array.of(0xff, 0, 13, 10, 7));
+  const upload = async (content: Buffer): Promise<void> => {
+    const [chooser] = await Promise.all([page.waitForEvent('filechooser'), button('Upload a file').click()]);
+    await chooser.setFiles({ name: 'logo.png', mimeType: 'image/png', buffer: content });
+  };
+  await open({ prefix: 'files/logo.png' });
+  await button('New key').click();
+  await upload(Buffer.alloc(buffer.length + 1));
+  await page.getByRole('alert').getByText('at most 1 MiB').waitFor();
+  await upload(buffer);
+  await page.getByText('too large to edit as hex').waitFor();
+  expect(await tab.violations()).toEqual([]);
+  await submit('Create');
+  await detail().getByText('image/png · 1 MiB').waitFor();
+
+  await button('Edit').click();
+  await field('Content type').fill('image/apng');
+  expect(await page.locator('textarea').count()).toBe(0);
+  await submit('Save');
+  await detail().getByText('image/apng').waitFor();
+  const [download] = await Promise.all([page.waitForEvent('download'), button('Download').click()]);
+  expect(download.suggestedFilename()).toBe('files_logo.png');
+  expect((await readFile(await download.path())).equals(buffer)).toBe(true);
+});
+
+test('deletes by prefix after a count and a confirmation, and only within the chosen group', async () => {
+  for (const key of ['old/1', 'old/2', 'older']) await write(url(key), 'v');
+  await node.keyValue.put({ key: { group: Buffer.from('g'), groupKey: Buffer.from('old/3') }, value: {} });
+  for (const [group, count] of [
+    ['g', '1 key'],
+    ['', '2 keys'],
+  ] as const) {
+    await open({ prefix: 'old/', group });
+    await button('Delete by prefix').click();
+    await field('To confirm, type the prefix').fill('old');
+    expect(await button(`Delete ${count}`).isDisabled()).toBe(true);
+    await field('To confirm, type the prefix').fill('old/');
+    if (group === '') expect(await tab.violations()).toEqual([]);
+    await button(`Delete ${count}`).click();
+    await page.getByText(`Kindred has deleted ${count}.`).waitFor();
+    await submit('Close');
+    await list().getByText('No keys found').waitFor();
+  }
+  expect(await read('older')).toBe('v');
+  await page.getByLabel('Prefix').fill('');
+  await button('Delete by prefix').waitFor({ state: 'detached' });
 });
 
 test('creates, edits and deletes a key, and keeps its content type, metadata and TTL', async () => {

@@ -103,7 +103,7 @@ test('an identity with limited permissions sees only what it may use', async () 
     detail
       .getByRole('button')
       .or(detail.getByRole('link'))
-      .filter({ hasNotText: /JSON|Text|Hex/ })
+      .filter({ hasNotText: /JSON|Text|Hex|Download/ })
       .allTextContents();
   await expect.poll(controls).toEqual(['Edit', 'Set TTL', 'Copy as']);
   await page.getByRole('button', { name: 'Copy as' }).click();

@@ -1,17 +1,24 @@
 /** Shows a stored value, always as text. */
 
+import { Download } from 'lucide-react';
 import { type ReactElement, type ReactNode, useMemo, useState } from 'react';
 import type { Value, Version } from '../gen/kindred/v1/types_pb.ts';
-import { utf8Of } from '../text/bytes.ts';
+import { keyText, utf8Of } from '../text/bytes.ts';
 import { sizeText } from '../text/format.ts';
 import { hexDump, jsonProblem, looksBinary, prettyJson } from '../text/values.ts';
 import { Button, Segments } from './button.tsx';
 import { CrdtTree } from './crdt-tree.tsx';
 import './value-view.css';
 
-export function ValueView({ version }: { readonly version: Pick<Version, 'body'> }): ReactElement {
+interface ValueViewProps {
+  readonly version: Pick<Version, 'body'>;
+  /** If set, the value can be downloaded as a file that is named after this key. */
+  readonly fileKey?: Uint8Array | undefined;
+}
+
+export function ValueView({ version, fileKey }: ValueViewProps): ReactElement {
   const { body } = version;
-  if (body.case === 'value') return <PlainValue value={body.value} />;
+  if (body.case === 'value') return <PlainValue value={body.value} fileKey={fileKey} />;
   if (body.case === 'merged') return <CrdtTree value={body.value} />;
   const text = body.case === 'deleted' ? 'This version is a deletion.' : 'The value is not included.';
   return <p className="value-placeholder">{text}</p>;
@@ -22,7 +29,10 @@ type Format = 'JSON' | 'Text' | 'Hex';
 /** The number of characters that are shown at first. The hex view shows an eighth as many bytes. */
 const firstLimit = 16_384;
 
-function PlainValue({ value }: { readonly value: Value }): ReactElement {
+function PlainValue({
+  value,
+  fileKey,
+}: Pick<ValueViewProps, 'fileKey'> & { readonly value: Value }): ReactElement {
   const { data, contentType, metadata } = value;
   const { text, json } = useMemo(() => {
     const text = utf8Of(data);
@@ -43,6 +53,11 @@ function PlainValue({ value }: { readonly value: Value }): ReactElement {
       <div className="row">
         <Segments<Format> label="View as" options={formats} value={format} onChange={setChosen} />
         <span className="muted">{[contentType, sizeText(data.length)].filter(Boolean).join(' · ')}</span>
+        {fileKey !== undefined && (
+          <Button small variant="quiet" icon={Download} onClick={() => download(data, keyText(fileKey))}>
+            Download
+          </Button>
+        )}
       </div>
       {data.length === 0 ? (
         <p className="value-placeholder">The value is empty.</p>
@@ -72,6 +87,17 @@ function PlainValue({ value }: { readonly value: Value }): ReactElement {
       )}
     </div>
   );
+}
+
+/** The browser replaces the characters that a file name can't have. */
+function download(data: Uint8Array, name: string): void {
+  const link = document.createElement('a');
+  // With its stored content type, an HTML value could be rendered in the console's origin.
+  link.href = URL.createObjectURL(new Blob([data.slice()], { type: 'application/octet-stream' }));
+  link.download = name.slice(-120);
+  link.click();
+  // Some browsers read the URL only after the user has confirmed the download.
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
 /** Colors the names in indented JSON, each of which starts a line. */

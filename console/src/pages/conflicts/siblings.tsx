@@ -69,7 +69,7 @@ export function Siblings({ target, read, onWritten }: SiblingsProps): ReactEleme
                   {version.expireTime !== undefined && <div>Expiry {timeText(version.expireTime)}</div>}
                 </small>
               </div>
-              <ValueView version={version} />
+              <ValueView version={version} fileKey={target.key} />
               {!hasCrdt && (value === undefined ? mayDelete : mayWrite) && (
                 <Button onClick={() => setResolution({ value, kept: sibling })}>
                   {value === undefined ? 'Keep the deletion' : `Keep sibling ${number}`}

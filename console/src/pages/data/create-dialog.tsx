@@ -82,7 +82,7 @@ export function CreateDialog({ scope, bucket, onCreated, onClose }: CreateDialog
       {kind === 'CRDT' ? (
         <ChangeFields draft={changeDraft} isNew onChange={setChangeDraft} />
       ) : (
-        <ValueFields form={form} content={content} onChange={setForm} />
+        <ValueFields form={form} content={content} bytesMax={bucket.maxValueBytes} onChange={setForm} />
       )}
       <TtlField
         value={ttl}

@@ -1,12 +1,13 @@
-/** The Data page. Its URL holds the bucket, the prefix, the group and the selected key. */
+/** The Data page. Its URL holds the bucket, the prefix, the group, the view and the selected key. */
 
-import { Database, Lock, MousePointerClick, Plus } from 'lucide-react';
+import { Database, Lock, MousePointerClick, Plus, Trash2 } from 'lucide-react';
 import { type ReactElement, useEffect, useMemo, useState } from 'react';
 import { useLocation, useSearchParams } from 'wouter';
 import { guardedKey } from '../../api/keys.ts';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
+import type { LongRunning } from '../../gen/kindred/v1/operation_pb.ts';
 import { keyLink } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
 import { listText } from '../../text/format.ts';
@@ -15,6 +16,8 @@ import { Button } from '../../ui/button.tsx';
 import { Page } from '../../ui/page.tsx';
 import { Denied, Empty, Loaded } from '../../ui/states.tsx';
 import { CreateDialog } from './create-dialog.tsx';
+import { DeletePrefixDialog, DeletionProgress } from './delete-prefix-dialog.tsx';
+import type { ListView } from './key-rows.tsx';
 import type { Scope } from './scope.ts';
 import './data.css';
 import { Filters } from './filters.tsx';
@@ -37,6 +40,7 @@ export function DataPage(): ReactElement {
   const name = params.get('bucket') || (buckets?.[0]?.name ?? 'default');
   const bucket = buckets?.find((candidate) => candidate.name === name);
   const group = params.get('group') ?? '';
+  const view = params.get('view') ?? '';
   const selectedKey = keyOfText(params.get('key') ?? '');
   const selected = keyText(selectedKey) || undefined;
   const readable = may('read', name) ? [''] : prefixes('read', name).map(keyText);
@@ -50,7 +54,7 @@ export function DataPage(): ReactElement {
     [name, prefix, group],
   );
   function linkWith(changes: Readonly<Record<string, string>>): string {
-    const next = Object.entries({ bucket: name, group, prefix, key: selected ?? '', ...changes });
+    const next = Object.entries({ bucket: name, group, prefix, view, key: selected ?? '', ...changes });
     // An empty prefix stays in the URL if the page would otherwise choose a permitted one.
     const kept = next.filter(([field, text]) => text !== '' || (field === 'prefix' && readable[0] !== ''));
     return `/data?${new URLSearchParams(kept)}`;
@@ -65,7 +69,12 @@ export function DataPage(): ReactElement {
     <Page
       title="Data"
       description="Browse and edit keys, and see them change as clients write."
-      actions={create}
+      actions={
+        <>
+          {bucket !== undefined && <DeletePrefix scope={scope} />}
+          {create}
+        </>
+      }
     >
       <Loaded query={bucketsQuery}>
         {() => (
@@ -79,7 +88,7 @@ export function DataPage(): ReactElement {
               onGroup={(next) => navigate(linkWith({ group: next, key: '' }), { replace: true })}
             />
             {bucket !== undefined ? (
-              <Panes bucket={bucket} scope={scope} selected={selected} linkTo={(key) => linkWith({ key })} />
+              <Panes bucket={bucket} scope={scope} view={{ selected, isTree: view !== 'list', linkWith }} />
             ) : (
               <MissingBucket name={name} />
             )}
@@ -98,6 +107,29 @@ export function DataPage(): ReactElement {
   );
 }
 
+function DeletePrefix({ scope }: { readonly scope: Scope }): ReactElement {
+  const { may } = usePermissions();
+  const [confirming, setConfirming] = useState<Scope>();
+  const [started, setStarted] = useState<LongRunning>();
+  const guarded = guardedKey({ ...scope, key: scope.prefix });
+  return (
+    <>
+      {scope.prefix.length > 0 &&
+        may('read', scope.bucket, guarded) &&
+        may('delete', scope.bucket, guarded) && (
+          <Button variant="danger" icon={Trash2} onClick={() => setConfirming(scope)}>
+            Delete by prefix
+          </Button>
+        )}
+      {/* The confirmation closes if the page moves on to other keys. */}
+      {confirming === scope && (
+        <DeletePrefixDialog scope={scope} onStarted={setStarted} onClose={() => setConfirming(undefined)} />
+      )}
+      {started !== undefined && <DeletionProgress started={started} onClose={() => setStarted(undefined)} />}
+    </>
+  );
+}
+
 function MissingBucket({ name }: { readonly name: string }): ReactElement {
   if (usePermissions().prefixes('read', name).length === 0) {
     return <Denied requires={`the read permission on the bucket ${name}`} />;
@@ -112,18 +144,18 @@ function MissingBucket({ name }: { readonly name: string }): ReactElement {
 interface PanesProps {
   readonly bucket: Bucket;
   readonly scope: Scope;
-  readonly selected: string | undefined;
-  linkTo(key: string): string;
+  readonly view: ListView;
 }
 
-function Panes({ bucket, scope, selected, linkTo }: PanesProps): ReactElement {
+function Panes({ bucket, scope, view }: PanesProps): ReactElement {
+  const { selected } = view;
   const { may, prefixes } = usePermissions();
   const range = { ...scope, key: scope.prefix };
   const address = { ...scope, key: keyOfText(selected ?? '') };
   return (
     <div className="data-panes">
       {may('read', bucket.name, guardedKey(range)) ? (
-        <KeyList key={keyLink('data', range)} scope={scope} selected={selected} linkTo={linkTo} />
+        <KeyList key={keyLink('data', range)} scope={scope} view={view} />
       ) : (
         <div className="card">
           <Empty icon={Lock} title="Permission denied">

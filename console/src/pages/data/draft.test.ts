@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { bytesOf } from '../../text/bytes.ts';
 import { changeOf } from './crdt-change.ts';
-import { dataOf, draftOf, ttlMsOf } from './draft.ts';
+import { type Draft, dataOf, draftOf, hexBytesMax, ttlMsOf } from './draft.ts';
 
 test('an unchanged draft has the original bytes, even after a text area normalizes its line breaks', () => {
   const texts = fc.array(fc.constantFrom('\r', '\n', '\r\n', 'é', '\ufeff', '\0', '{', '}'));
@@ -12,7 +12,7 @@ test('an unchanged draft has the original bytes, even after a text area normaliz
   );
   fc.assert(
     fc.property(values, (data) => {
-      const draft = draftOf(data, '');
+      const draft = draftOf(data, '') as Draft;
       expect(dataOf({ ...draft, text: draft.text.replace(/\r\n?/g, '\n') })).toEqual(data);
     }),
   );
@@ -23,6 +23,12 @@ test('chooses the format that suits the value', () => {
     (text) => draftOf(bytesOf(text), '').format,
   );
   expect(formats).toEqual(['JSON', 'Text', 'Text', 'Text', 'Hex']);
+});
+
+test('keeps a large binary value out of the text area', () => {
+  const data = new Uint8Array(hexBytesMax + 1);
+  expect([draftOf(data.subarray(1), '').format, draftOf(data, '').format]).toEqual(['Hex', 'Opaque']);
+  expect(dataOf(draftOf(data, ''))).toBe(data);
 });
 
 test('parses durations', () => {

@@ -12,9 +12,19 @@ export interface Draft {
   readonly lineBreak: '\n' | '\r\n';
 }
 
-/** Returns undefined if a text area can't hold the bytes, because they are binary or have mixed line breaks. */
+/** A value that no text area can hold. It can only be kept or replaced. */
+export interface OpaqueDraft {
+  readonly format: 'Opaque';
+  readonly data: Uint8Array;
+}
+
+/** Hex takes three characters for each byte, and a text area lays out all of them on every keystroke. */
+export const hexBytesMax = 16_384;
+
+/** Returns undefined if the bytes are too many for hex, or can't be text because they are binary or have mixed line breaks. */
 export function draftAs(format: DraftFormat, data: Uint8Array): Draft | undefined {
-  if (format === 'Hex') return { format, text: hexOf(data, ' '), lineBreak: '\n' };
+  if (format === 'Hex')
+    return data.length > hexBytesMax ? undefined : { format, text: hexOf(data, ' '), lineBreak: '\n' };
   const text = utf8Of(data);
   if (text === undefined || looksBinary(text)) return undefined;
   if (!text.includes('\r')) return { format, text, lineBreak: '\n' };
@@ -22,15 +32,18 @@ export function draftAs(format: DraftFormat, data: Uint8Array): Draft | undefine
   return { format, text: text.replaceAll('\r\n', '\n'), lineBreak: '\r\n' };
 }
 
-export function draftOf(data: Uint8Array, contentType: string): Draft {
-  const draft = draftAs('Text', data) ?? (draftAs('Hex', data) as Draft);
+export function draftOf(data: Uint8Array, contentType: string): Draft | OpaqueDraft {
+  const draft = draftAs('Text', data) ?? draftAs('Hex', data);
+  if (draft === undefined) return { format: 'Opaque', data };
   const meansJson = /json/i.test(contentType) || /^\s*[[{]/.test(draft.text);
   const isJson = draft.format === 'Text' && meansJson && jsonProblem(draft.text) === undefined;
   return isJson ? { ...draft, format: 'JSON' } : draft;
 }
 
 /** Returns undefined for invalid hex. */
-export function dataOf({ format, text, lineBreak }: Draft): Uint8Array | undefined {
+export function dataOf(draft: Draft | OpaqueDraft): Uint8Array | undefined {
+  if (draft.format === 'Opaque') return draft.data;
+  const { format, text, lineBreak } = draft;
   return format === 'Hex' ? bytesOfHex(text) : bytesOf(text.replaceAll('\n', lineBreak));
 }
 

@@ -129,7 +129,8 @@ function Versions({ target, onWritten }: { readonly target: Target; onWritten():
   }
   if (seen.versions.length === 1) {
     const isEditable = may('write', address.bucket, guardedKey(address));
-    if (first.body.case !== 'merged' || !isEditable) return <ValueView version={first} />;
+    if (first.body.case !== 'merged' || !isEditable)
+      return <ValueView version={first} fileKey={address.key} />;
     return <CrdtEditor target={target} value={first.body.value} onWritten={onWritten} />;
   }
   return (
@@ -144,7 +145,7 @@ function Versions({ target, onWritten }: { readonly target: Target; onWritten():
           <h3>
             Sibling {index + 1} of {seen.versions.length}
           </h3>
-          <ValueView version={version} />
+          <ValueView version={version} fileKey={address.key} />
         </div>
       ))}
     </>

@@ -47,7 +47,7 @@ export function EditDialog(props: KeyDialogProps & { readonly current: GetRespon
       {...events}
     >
       <code className="muted">{keyText(target.address.key)}</code>
-      <ValueFields form={form} content={content} onChange={setForm} />
+      <ValueFields form={form} content={content} bytesMax={target.bucket.maxValueBytes} onChange={setForm} />
       {versionsOf(current) !== versionsOf(target.seen) && (
         <>
           <Notice tone="warning">

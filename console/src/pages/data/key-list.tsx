@@ -1,24 +1,20 @@
-import { useVirtualizer } from '@tanstack/react-virtual';
 import { RefreshCw } from 'lucide-react';
-import { type KeyboardEvent, type ReactElement, useEffect, useRef } from 'react';
-import { Link } from 'wouter';
+import type { ReactElement } from 'react';
+import { useLocation } from 'wouter';
 import { failureOf } from '../../api/failure.ts';
-import { keyText } from '../../text/bytes.ts';
 import { percentText, plural } from '../../text/format.ts';
 import { Badge, type Tone } from '../../ui/badge.tsx';
-import { Button, IconButton } from '../../ui/button.tsx';
+import { Button, IconButton, Segments } from '../../ui/button.tsx';
 import { Empty, ErrorState, Loading } from '../../ui/states.tsx';
-import { TimeLeft } from './expiry.tsx';
-import type { KeyListing, Listing, Row } from './key-listing.ts';
+import type { Listing } from './key-listing.ts';
+import { KeyRows, type ListView } from './key-rows.tsx';
 import type { LiveState } from './live-updates.ts';
 import type { Scope } from './scope.ts';
 import { useListing } from './use-listing.ts';
 
 interface KeyListProps {
   readonly scope: Scope;
-  /** The selected key, as text. */
-  readonly selected: string | undefined;
-  linkTo(key: string): string;
+  readonly view: ListView;
 }
 
 const liveBadges: Readonly<Record<LiveState, readonly [Tone, string]>> = {
@@ -29,20 +25,29 @@ const liveBadges: Readonly<Record<LiveState, readonly [Tone, string]>> = {
   stopped: ['neutral', 'Not live'],
 };
 
-export function KeyList({ scope, ...links }: KeyListProps): ReactElement {
+export function KeyList({ scope, view }: KeyListProps): ReactElement {
+  const [, navigate] = useLocation();
   const { keys, listing, live } = useListing(scope);
   const [tone, liveText] = liveBadges[live];
   const count = listing?.rows.length ?? 0;
-  const isAll = listing?.isComplete && !listing.hasUnlistedChanges;
+  const isAll = listing?.isComplete === true && !listing.hasUnlistedChanges;
   return (
     <section className="card data-list" aria-label="Keys">
       <div className="data-list-header">
         <h2>{count === 0 ? 'Keys' : `${plural(count, 'key')}${isAll ? '' : ' loaded'}`}</h2>
         <Badge tone={tone}>{liveText}</Badge>
+        <Segments
+          label="Show the keys as"
+          options={['Tree', 'List']}
+          value={view.isTree ? 'Tree' : 'List'}
+          onChange={(name) =>
+            navigate(view.linkWith({ view: name === 'List' ? 'list' : '' }), { replace: true })
+          }
+        />
         <IconButton icon={RefreshCw} label="Reload the keys" onClick={() => keys?.reload()} />
       </div>
-      {keys !== undefined && listing !== undefined && count > 0 ? (
-        <Rows keys={keys} listing={listing} {...links} />
+      {listing !== undefined && count > 0 ? (
+        <KeyRows rows={listing.rows} isAll={isAll} view={view} />
       ) : (
         <div className="data-rows">
           <NoRows scope={scope} listing={listing} retry={() => keys?.reload()} />
@@ -50,6 +55,11 @@ export function KeyList({ scope, ...links }: KeyListProps): ReactElement {
       )}
       <div className="data-list-footer">
         <Footer scope={scope} listing={listing} retry={() => keys?.reload()} />
+        {count > 0 && !listing?.isComplete && (
+          <Button small onClick={() => keys?.loadMore()}>
+            Load more
+          </Button>
+        )}
       </div>
     </section>
   );
@@ -106,59 +116,8 @@ function Footer({ scope, listing, retry }: StatusProps): ReactElement {
       </>
     );
   }
-  if (scope.group !== undefined) return <span>The keys in a group are listed in byte order.</span>;
-  return <span>Keys outside a group come in no particular order.</span>;
-}
-
-const rowHeight = 36;
-
-interface RowsProps extends Omit<KeyListProps, 'scope'> {
-  readonly keys: KeyListing;
-  readonly listing: Listing;
-}
-
-function Rows({ keys, listing, selected, linkTo }: RowsProps): ReactElement {
-  const { rows, isLoading, error } = listing;
-  const scroller = useRef<HTMLDivElement>(null);
-  const virtualizer = useVirtualizer({
-    count: rows.length,
-    getScrollElement: () => scroller.current,
-    estimateSize: () => rowHeight,
-    overscan: 8,
-  });
-  const items = virtualizer.getVirtualItems();
-  const isNearEnd = (items.at(-1)?.index ?? 0) >= rows.length - 20;
-  useEffect(() => {
-    if (isNearEnd && !isLoading && error === undefined) void keys.loadMore();
-  }, [keys, isNearEnd, isLoading, error]);
+  const isSample = scope.group === undefined && listing?.isComplete === false;
   return (
-    <div ref={scroller} className="data-rows">
-      <ul style={{ height: virtualizer.getTotalSize() }} onKeyDown={moveFocus}>
-        {items.map(({ index, start }) => {
-          const row = rows[index] as Row;
-          const text = keyText(row.key);
-          return (
-            <li key={row.id} style={{ top: start, height: rowHeight }}>
-              <Link href={linkTo(text)} aria-current={text === selected || undefined} title={text}>
-                {Date.now() - row.changedAt < 2000 && <i key={row.changedAt} />}
-                <code>{text}</code>
-                {row.expireTime !== undefined && <TimeLeft until={row.expireTime} />}
-                {row.isCrdt && <Badge>CRDT</Badge>}
-                {row.versions > 1 && <Badge tone="warning">{row.versions} siblings</Badge>}
-              </Link>
-            </li>
-          );
-        })}
-      </ul>
-    </div>
+    <span>{isSample ? 'This is a sorted sample of the keys.' : 'The keys are listed in byte order.'}</span>
   );
-}
-
-function moveFocus(event: KeyboardEvent): void {
-  if (event.key !== 'ArrowDown' && event.key !== 'ArrowUp') return;
-  event.preventDefault();
-  const row = (event.target as HTMLElement).closest('li');
-  (event.key === 'ArrowDown' ? row?.nextElementSibling : row?.previousElementSibling)
-    ?.querySelector('a')
-    ?.focus();
 }

@@ -37,7 +37,7 @@ test.for(['loadMore', 'reload'] as const)(
     const loading = keys[method]();
     keys.apply([change('a', true), change('new')]);
     await loading;
-    expect(names()).toEqual(['new', 'b']);
+    expect(names()).toEqual(['b', 'new']);
   },
 );
 
@@ -68,6 +68,9 @@ test('repeated reloads of a long list do not read more and more keys', async () 
   await keys.reload();
   await keys.reload();
   expect(limits).toEqual([100, 100, 100]);
+  // A request for more keys during a reload isn't dropped.
+  await Promise.all([keys.reload(), keys.loadMore()]);
+  expect(limits).toHaveLength(5);
 });
 
 type Step = { changes?: KeyChange[]; gap?: boolean; synced?: boolean } | ConnectError;

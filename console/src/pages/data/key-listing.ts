@@ -11,7 +11,7 @@ import {
 import type { Key } from '../../gen/kindred/v1/types_pb.ts';
 import type { KeyChange } from '../../gen/kindred/v1/watch_pb.ts';
 import { hexOf } from '../../text/values.ts';
-import type { Scope } from './scope.ts';
+import { rangeOf, type Scope } from './scope.ts';
 
 export interface Row {
   /** The key in hex, which sorts in byte order. */
@@ -25,6 +25,7 @@ export interface Row {
 }
 
 export interface Listing {
+  /** Sorted in byte order. */
   readonly rows: readonly Row[];
   readonly isLoading: boolean;
   readonly isComplete: boolean;
@@ -35,9 +36,11 @@ export interface Listing {
   readonly error: unknown;
 }
 
+/** The first page is small, so that it appears quickly. */
 export const pageSize = 100;
+const laterPageSize = 1000;
 export const maxAddedRows = 100;
-/** A reload starts over with this many rows if the user has scrolled further. */
+/** A reload starts over with this many rows if the user has loaded more. */
 const maxReloadedRows = 2000;
 const publishEveryMs = 200;
 
@@ -47,7 +50,7 @@ export class KeyListing {
   readonly #signal: AbortSignal;
   readonly #publish: (listing: Listing) => void;
   #scanned = new Map<string, Row>();
-  /** The keys that only the watch has reported. They are listed first. */
+  /** The keys that only the watch has reported. */
   #added = new Map<string, Row>();
   /** The changes that arrived during the current scan. They take precedence over its rows. */
   #concurrent: Map<string, Row> | undefined;
@@ -59,6 +62,7 @@ export class KeyListing {
     error: undefined,
   };
   #needsReload = false;
+  #needsMore = false;
   #timer: ReturnType<typeof setTimeout> | undefined;
 
   constructor(
@@ -73,9 +77,10 @@ export class KeyListing {
     this.#publish = publish;
   }
 
-  /** Loads the next page, unless a scan is running. A failure is published as `error`. */
+  /** Loads the next page, after any running scan. A failure is published as `error`. */
   async loadMore(): Promise<void> {
-    if (this.#concurrent === undefined && !this.#status.isComplete) await this.#load(false);
+    this.#needsMore = this.#concurrent !== undefined;
+    if (!this.#needsMore && !this.#status.isComplete) await this.#load(false);
   }
 
   /** Reads the listed pages again, and replaces them at once. It waits for a running scan, so that a slow scan can finish. */
@@ -111,12 +116,14 @@ export class KeyListing {
       this.#status = { ...this.#status, error };
     }
     this.#concurrent = undefined;
+    this.#flush();
+    if (this.#needsMore && !this.#signal.aborted) await this.loadMore();
     if (this.#needsReload && !this.#signal.aborted) await this.reload();
-    else this.#flush();
   }
 
   async #scanNextPage(concurrent: ReadonlyMap<string, Row>): Promise<void> {
-    for await (const { rows, resumeToken, ...status } of this.#pages(this.#resumeToken, pageSize)) {
+    const limit = this.#resumeToken.length === 0 ? pageSize : laterPageSize;
+    for await (const { rows, resumeToken, ...status } of this.#pages(this.#resumeToken, limit)) {
       for (const scanned of rows) {
         const row = concurrent.get(scanned.id) ?? scanned;
         if (row.versions === 0) continue;
@@ -146,8 +153,7 @@ export class KeyListing {
   }
 
   async *#pages(resumeToken: Uint8Array, limit: number): AsyncGenerator<Page> {
-    // An empty group selects the keys without a group.
-    const range = { ...this.#scope, group: this.#scope.group ?? new Uint8Array() };
+    const range = rangeOf(this.#scope);
     const content = ScanRequest_Content.VERSIONS;
     const request = { range, content, options: { omitData: true }, resumeToken, limit: BigInt(limit) };
     let isEmpty = true;
@@ -167,8 +173,7 @@ export class KeyListing {
     clearTimeout(this.#timer);
     this.#timer = undefined;
     if (this.#signal.aborted) return;
-    const rows = [...[...this.#added.values()].reverse(), ...this.#scanned.values()];
-    if (this.#scope.group !== undefined) rows.sort((a, b) => (a.id < b.id ? -1 : 1));
+    const rows = [...this.#added.values(), ...this.#scanned.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
     this.#publish({ ...this.#status, rows, isLoading: this.#concurrent !== undefined });
   }
 }

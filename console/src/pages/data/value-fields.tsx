@@ -8,13 +8,23 @@ import { sizeText } from '../../text/format.ts';
 import { jsonProblem, prettyJson } from '../../text/values.ts';
 import { Button, IconButton, Segments } from '../../ui/button.tsx';
 import { Field } from '../../ui/field.tsx';
-import { type Draft, type DraftFormat, dataOf, draftAs, draftOf } from './draft.ts';
+import { Notice } from '../../ui/states.tsx';
+import {
+  type Draft,
+  type DraftFormat,
+  dataOf,
+  draftAs,
+  draftOf,
+  hexBytesMax,
+  type OpaqueDraft,
+} from './draft.ts';
+import { UploadButton } from './upload-button.tsx';
 
 type Content = Pick<Value, 'data' | 'contentType' | 'metadata'>;
 type Entry = readonly [name: string, value: string];
 
 export interface ValueForm {
-  readonly draft: Draft;
+  readonly draft: Draft | OpaqueDraft;
   readonly contentType: string;
   readonly metadata: readonly Entry[];
 }
@@ -41,57 +51,33 @@ export function contentOf({ draft, contentType, metadata }: ValueForm, bucket: B
 interface ValueFieldsProps {
   readonly form: ValueForm;
   readonly content: Content | string;
+  readonly bytesMax: bigint;
   onChange(form: ValueForm): void;
 }
 
-export function ValueFields({ form, content, onChange }: ValueFieldsProps): ReactElement {
+export function ValueFields({ form, content, bytesMax, onChange }: ValueFieldsProps): ReactElement {
   const { draft } = form;
-  const [refused, setRefused] = useState<Draft>();
-  const setText = (text: string): void => onChange({ ...form, draft: { ...draft, text } });
-  function setFormat(format: DraftFormat): void {
-    const data = dataOf(draft);
-    const converted = data && draftAs(format, data);
-    if (converted === undefined) setRefused(draft);
-    else onChange({ ...form, draft: converted });
-  }
-  const problem = typeof content === 'string' ? content : undefined;
-  const note = refused === draft ? 'Binary data and mixed line breaks can be edited only as hex.' : undefined;
   return (
     <>
-      <div className="data-editor">
-        <Field
-          label="Value"
-          hint={
-            typeof content === 'string' ? (
-              <span className="data-problem">{problem}</span>
-            ) : (
-              (note ?? sizeText(content.data.length))
-            )
-          }
-        >
-          <textarea
-            className="mono"
-            rows={8}
-            spellCheck={false}
-            aria-invalid={problem !== undefined}
-            value={draft.text}
-            onChange={(event) => setText(event.target.value)}
-          />
-        </Field>
-        <div className="row">
-          {draft.format === 'JSON' && problem === undefined && (
-            <Button small variant="quiet" onClick={() => setText(prettyJson(draft.text))}>
-              Indent
-            </Button>
-          )}
-          <Segments
-            label="Edit as"
-            options={['Text', 'JSON', 'Hex']}
-            value={draft.format}
-            onChange={setFormat}
-          />
-        </div>
-      </div>
+      {draft.format === 'Opaque' ? (
+        <Notice tone={typeof content === 'string' ? 'danger' : 'neutral'}>
+          {typeof content === 'string'
+            ? content
+            : `This value (${sizeText(draft.data.length)}) is too large to edit as hex, so it is saved as it is. To replace it, upload a file.`}
+        </Notice>
+      ) : (
+        <DraftEditor
+          draft={draft}
+          content={content}
+          onChange={(next) => onChange({ ...form, draft: next })}
+        />
+      )}
+      <UploadButton
+        bytesMax={bytesMax}
+        onRead={(data, type) =>
+          onChange({ ...form, draft: draftOf(data, type), contentType: type || form.contentType })
+        }
+      />
       <Field label="Content type">
         <input
           placeholder="Optional, such as application/json"
@@ -101,6 +87,65 @@ export function ValueFields({ form, content, onChange }: ValueFieldsProps): Reac
       </Field>
       <MetadataFields entries={form.metadata} onChange={(metadata) => onChange({ ...form, metadata })} />
     </>
+  );
+}
+
+interface DraftEditorProps {
+  readonly draft: Draft;
+  readonly content: Content | string;
+  onChange(draft: Draft): void;
+}
+
+function DraftEditor({ draft, content, onChange }: DraftEditorProps): ReactElement {
+  const [refused, setRefused] = useState<Draft>();
+  const setText = (text: string): void => onChange({ ...draft, text });
+  function setFormat(format: DraftFormat): void {
+    const data = dataOf(draft);
+    const converted = data && draftAs(format, data);
+    if (converted === undefined) setRefused(draft);
+    else onChange(converted);
+  }
+  const problem = typeof content === 'string' ? content : undefined;
+  const limit =
+    draft.format === 'Hex'
+      ? 'Binary data and mixed line breaks can be edited only as hex.'
+      : `Only values of up to ${sizeText(hexBytesMax)} can be edited as hex.`;
+  const note = refused === draft ? limit : undefined;
+  return (
+    <div className="data-editor">
+      <Field
+        label="Value"
+        hint={
+          typeof content === 'string' ? (
+            <span className="data-problem">{problem}</span>
+          ) : (
+            (note ?? sizeText(content.data.length))
+          )
+        }
+      >
+        <textarea
+          className="mono"
+          rows={8}
+          spellCheck={false}
+          aria-invalid={problem !== undefined}
+          value={draft.text}
+          onChange={(event) => setText(event.target.value)}
+        />
+      </Field>
+      <div className="row">
+        {draft.format === 'JSON' && problem === undefined && (
+          <Button small variant="quiet" onClick={() => setText(prettyJson(draft.text))}>
+            Indent
+          </Button>
+        )}
+        <Segments
+          label="Edit as"
+          options={['Text', 'JSON', 'Hex']}
+          value={draft.format}
+          onChange={setFormat}
+        />
+      </div>
+    </div>
   );
 }
 
