@@ -85,11 +85,32 @@ test('reports a killed node, its hints and its recovery', async () => {
   await verdict('All 3 nodes are up, and the cluster is healthy.');
 });
 
+test('the ring shows the same ownership as the other pages', async () => {
+  await visit('Overview');
+  await expect
+    .poll(() => card('Hash ring').getByRole('listitem').allTextContents())
+    .toEqual(['n1100%', 'n2100%', 'n3100%']);
+});
+
+test("explains a proxy's 502 response, and dims the old figures until the node responds again", async () => {
+  await using proxied = await openTab(browser, `http://127.0.0.1:${n1.ports.http}/console/`);
+  await proxied.page.getByText('3 of 3').waitFor();
+  const color = (): Promise<string> =>
+    proxied.page.evaluate(`getComputedStyle(document.querySelector('.overview-numbers dd')).color`);
+  const fresh = await color();
+  await proxied.page.route('**/kindred.v1.*/*', (route) => route.fulfill({ status: 502 }));
+  await proxied.page.getByText('The node that serves this console is not responding').first().waitFor();
+  await expect.poll(color).not.toBe(fresh);
+  expect(await proxied.violations()).toEqual([]);
+  await proxied.page.unrouteAll();
+  await expect.poll(color).toBe(fresh);
+});
+
 test('creates, changes and deletes a bucket', async () => {
   await visit('Cluster');
   await press('Create a bucket');
   await page.getByLabel('Name', { exact: true }).fill('sessions');
-  await page.getByLabel('Conflict policy').selectOption('last-write-wins');
+  await page.getByRole('radio', { name: /^last-write-wins .* discards/ }).check();
   await page.getByLabel('Replication factor').fill('5');
   await press('Create');
   await page.getByRole('alert').getByText('Nothing was changed.').waitFor();
@@ -100,7 +121,7 @@ test('creates, changes and deletes a bucket', async () => {
   await bucket.getByText('last-write-wins').waitFor();
 
   await press('Change sessions');
-  await page.getByLabel('Default TTL').fill('1800000');
+  await page.getByLabel('Default TTL').fill('30m');
   await submit('Save');
   await bucket.getByText('30 min').waitFor();
 

@@ -75,7 +75,7 @@ test("sets a bucket's copies and leader region, and shows what losing a region w
   await region('Buckets').getByText('eu=1, us=1').waitFor();
   await button('Create a bucket').click();
   await tab.page.getByLabel('Name', { exact: true }).fill('locks');
-  await tab.page.getByLabel('Conflict policy').selectOption('linearizable');
+  await tab.page.getByRole('radio', { name: /^linearizable/ }).check();
   await tab.page.getByLabel('Copies').fill('us=1');
   await tab.page.getByLabel('Leader region').selectOption('us');
   await button('Create').click();

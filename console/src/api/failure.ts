@@ -19,6 +19,11 @@ export function failureOf(thrown: unknown): Failure {
     const message = 'The node that serves this console is not responding.';
     return { code: Code.Unavailable, message, detail };
   }
+  // A node that is serving calls reports their failures with HTTP status 200.
+  if (/^HTTP 50[234]$/.test(error.rawMessage)) {
+    const message = `The node that serves this console is not responding (${error.rawMessage}).`;
+    return { code: Code.Unavailable, message, detail };
+  }
   return { code: error.code, message: sentence(error.rawMessage), detail };
 }
 

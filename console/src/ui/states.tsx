@@ -14,7 +14,7 @@ interface LoadedProps<Data> {
   children(data: Data): ReactNode;
 }
 
-/** Renders a query's data, or the matching state. If a refresh fails, it keeps the last data and says so. */
+/** Renders a query's data, or the matching state. If a refresh fails, it dims the last data and says so. */
 export function Loaded<Data>({ query, children }: LoadedProps<Data>): ReactNode {
   if (query.isPending) return <Loading />;
   const failure = query.isError ? failureOf(query.error) : undefined;
@@ -24,9 +24,11 @@ export function Loaded<Data>({ query, children }: LoadedProps<Data>): ReactNode 
   return (
     <>
       {failure !== undefined && (
-        <Notice tone="warning">
-          {failure.message} This data is from {new Date(query.dataUpdatedAt).toLocaleTimeString()}.
-        </Notice>
+        <div className="stale-notice">
+          <Notice tone="warning">
+            {failure.message} This data is from {new Date(query.dataUpdatedAt).toLocaleTimeString()}.
+          </Notice>
+        </div>
       )}
       {children(query.data)}
     </>

@@ -3,11 +3,13 @@ import { cluster } from '../../api/clients.ts';
 import { useBuckets, useRegions } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
+import { isValidTtl } from '../../text/ttl.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { changedSettings, newValues, settingsFor, valuesOf } from './bucket-settings.ts';
 import { change } from './change.ts';
+import { PolicyChoice } from './policy-choice.tsx';
 
 interface SettingsProps {
   /** Undefined creates a bucket. */
@@ -25,14 +27,15 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
   const mayAdminister = usePermissions().may('administer', name);
   const settings = changedSettings(before, values, regions);
   const isLinearizable = values.conflict_policy === 'linearizable';
-  const fixed = isNew ? [] : ['conflict_policy', ...(isLinearizable ? ['replication'] : [])];
+  const fields = settingsFor(values, regions).filter(({ name }) => name !== 'conflict_policy');
+  const hasValidTtl = isValidTtl(values.ttl_ms);
   return (
     <ActionDialog
       title={isNew ? 'Create a bucket' : `Change bucket ${name}`}
       wide
       hasChanges={(isNew && name !== '') || Object.keys(settings).length > 0}
       action={isNew ? 'Create' : 'Save'}
-      disabled={!mayAdminister || (!isNew && Object.keys(settings).length === 0)}
+      disabled={!mayAdminister || !hasValidTtl || (!isNew && Object.keys(settings).length === 0)}
       run={() =>
         change((options) => cluster[isNew ? 'createBucket' : 'updateBucket']({ name, settings }, options))
       }
@@ -49,11 +52,16 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
           />
         </Field>
       )}
+      <PolicyChoice
+        value={values.conflict_policy}
+        isFixed={!isNew}
+        onChange={(policy) => setValues({ ...values, conflict_policy: policy })}
+      />
       <div className="columns cluster-fields">
-        {settingsFor(values, regions).map(({ name, label, hint, options, range }) => {
+        {fields.map(({ name, label, hint, placeholder, options, range }) => {
           const control = {
             value: values[name],
-            disabled: fixed.includes(name),
+            disabled: !isNew && isLinearizable && name === 'replication',
             onChange: ({ target }: { target: { value: string } }) =>
               setValues({ ...values, [name]: target.value }),
           };
@@ -64,14 +72,14 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
                   type={range === undefined ? 'text' : 'number'}
                   min={range?.[0]}
                   max={range?.[1]}
-                  placeholder={name === 'ttl_ms' ? 'None' : 'Default'}
+                  placeholder={placeholder}
                   {...control}
                 />
               ) : (
                 <select {...control}>
                   {[...new Set([...options, before[name]])].map((option) => (
                     <option key={option} value={option}>
-                      {option || 'Default'}
+                      {option || placeholder}
                     </option>
                   ))}
                 </select>
@@ -80,6 +88,9 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
           );
         })}
       </div>
+      {!hasValidTtl && (
+        <Notice tone="warning">Enter the default TTL with a unit, such as 30s, 1h30m or 7d.</Notice>
+      )}
       {!mayAdminister && name !== '' && (
         <Notice tone="warning">You need the administer permission on {name}.</Notice>
       )}

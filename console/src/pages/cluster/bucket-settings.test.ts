@@ -12,16 +12,17 @@ const values = valuesOf(
   }),
 );
 
-test('spells the values as a configuration file does', () => {
+test('converts a bucket to the values of its form', () => {
   expect(values).toMatchObject({
     conflict_policy: 'last-write-wins',
     durability: 'sync-one',
-    ttl_ms: '90000',
+    ttl_ms: '1m30s',
   });
 });
 
 test('sends only the changes, with an empty value for a cleared field', () => {
   expect(changedSettings(values, { ...values, ttl_ms: '' })).toEqual({ ttl_ms: '' });
+  expect(changedSettings(values, { ...values, ttl_ms: '1h' })).toEqual({ ttl_ms: '3600000' });
 });
 
 test("omits the settings that the chosen policy doesn't support", () => {

@@ -4,11 +4,14 @@ import { durationMs } from '@bufbuild/protobuf/wkt';
 import { type Bucket, ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import { BlindWrite, ConsistencyLevel, Durability, Handoff } from '../../gen/kindred/v1/types_pb.ts';
 import { copiesText } from '../../text/regions.ts';
+import { ttlMsOf, ttlText } from '../../text/ttl.ts';
 
 export interface Setting {
   readonly name: keyof Values;
   readonly label: string;
   readonly hint?: string;
+  /** What an empty field means. */
+  readonly placeholder?: string;
   /** The choices, with the default first. A setting without choices is a number if it has a range, and text otherwise. */
   readonly options?: readonly string[];
   readonly range?: readonly [min: number, max: number];
@@ -16,7 +19,7 @@ export interface Setting {
   readonly policies?: readonly string[];
 }
 
-/** The values as a configuration file spells them. An empty value selects the default. */
+/** The values as a configuration file spells them, except that the TTL has units. An empty value selects the default. */
 export type Values = Readonly<
   Record<
     | 'conflict_policy'
@@ -44,13 +47,13 @@ const settings: readonly Setting[] = [
   {
     name: 'conflict_policy',
     label: 'Conflict policy',
-    hint: "It can't be changed later.",
     options: [...eventual, 'linearizable'],
   },
   {
     name: 'replication',
     label: 'Replication factor',
     hint: 'The number of replicas of each key.',
+    placeholder: 'Same as the cluster',
     range: [1, 15],
   },
   { name: 'copies', label: 'Copies', hint: 'For example: eu=3, us=3' },
@@ -58,6 +61,7 @@ const settings: readonly Setting[] = [
     name: 'leader_region',
     label: 'Leader region',
     hint: 'Requests are fastest in this region.',
+    placeholder: 'The one with most copies',
     policies: ['linearizable'],
   },
   {
@@ -96,13 +100,30 @@ const settings: readonly Setting[] = [
   },
   {
     name: 'ttl_ms',
-    label: 'Default TTL (ms)',
-    hint: 'Without a TTL, values never expire.',
-    range: [1, 315_360_000_000],
+    label: 'Default TTL',
+    hint: 'For example: 30s, 1h30m or 7d',
+    placeholder: 'Never expires',
   },
-  { name: 'value_bytes_max', label: 'Maximum value size (bytes)', range: [1, 1_048_576] },
-  { name: 'siblings_warn', label: 'Sibling warning threshold', range: [2, 1000], policies: ['siblings'] },
-  { name: 'siblings_max', label: 'Maximum siblings', range: [2, 1000], policies: ['siblings'] },
+  {
+    name: 'value_bytes_max',
+    label: 'Maximum value size (bytes)',
+    placeholder: '1048576',
+    range: [1, 1_048_576],
+  },
+  {
+    name: 'siblings_warn',
+    label: 'Sibling warning threshold',
+    placeholder: '25',
+    range: [2, 1000],
+    policies: ['siblings'],
+  },
+  {
+    name: 'siblings_max',
+    label: 'Maximum siblings',
+    placeholder: '100',
+    range: [2, 1000],
+    policies: ['siblings'],
+  },
 ];
 
 /** `regions` is empty if the cluster has no regions. */
@@ -140,7 +161,7 @@ export function valuesOf(bucket: Bucket): Values {
     durability: word(Durability, bucket.defaultDurability),
     handoff: word(Handoff, bucket.defaultHandoff),
     blind_write: word(BlindWrite, bucket.defaultBlindWrite),
-    ttl_ms: bucket.defaultTtl === undefined ? '' : String(durationMs(bucket.defaultTtl)),
+    ttl_ms: bucket.defaultTtl === undefined ? '' : ttlText(durationMs(bucket.defaultTtl)),
     value_bytes_max: String(bucket.maxValueBytes),
     siblings_warn: String(bucket.warnSiblings),
     siblings_max: String(bucket.maxSiblings),
@@ -170,5 +191,6 @@ export function changedSettings(
   const changed = settingsFor(after, regions).filter(
     ({ name }) => after[name] !== before[name] || (needsLevels && name.endsWith('_level')),
   );
-  return Object.fromEntries(changed.map(({ name }) => [name, after[name]]));
+  const sent = { ...after, ttl_ms: String(ttlMsOf(after.ttl_ms) ?? after.ttl_ms) };
+  return Object.fromEntries(changed.map(({ name }) => [name, sent[name]]));
 }

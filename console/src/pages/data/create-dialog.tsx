@@ -7,14 +7,14 @@ import { releaseDrafts } from '../../shell/drafts.ts';
 import type { LinkedKey } from '../../shell/links.ts';
 import { keyOfText, keyText } from '../../text/bytes.ts';
 import { durationText } from '../../text/format.ts';
+import { isValidTtl, ttlMsOf } from '../../text/ttl.ts';
 import { Segments } from '../../ui/button.tsx';
 import { Field } from '../../ui/field.tsx';
 import { type ChangeDraft, changeOf } from './crdt-change.ts';
 import { ChangeFields, newChange } from './crdt-editor.tsx';
-import { ttlMsOf } from './draft.ts';
 import type { Scope } from './scope.ts';
 import { contentOf, formOf, ValueFields } from './value-fields.tsx';
-import { isValidTtl, TtlField, WriteDialog } from './write-dialog.tsx';
+import { TtlField, WriteDialog } from './write-dialog.tsx';
 import { absentTarget, createValue, type Target, updateCrdt } from './writes.ts';
 
 interface CreateDialogProps {

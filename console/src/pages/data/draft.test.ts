@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { bytesOf } from '../../text/bytes.ts';
 import { changeOf } from './crdt-change.ts';
-import { type Draft, dataOf, draftOf, hexBytesMax, ttlMsOf } from './draft.ts';
+import { type Draft, dataOf, draftOf, hexBytesMax } from './draft.ts';
 
 test('an unchanged draft has the original bytes, even after a text area normalizes its line breaks', () => {
   const texts = fc.array(fc.constantFrom('\r', '\n', '\r\n', 'é', '\ufeff', '\0', '{', '}'));
@@ -29,11 +29,6 @@ test('keeps a large binary value out of the text area', () => {
   const data = new Uint8Array(hexBytesMax + 1);
   expect([draftOf(data.subarray(1), '').format, draftOf(data, '').format]).toEqual(['Hex', 'Opaque']);
   expect(dataOf(draftOf(data, ''))).toBe(data);
-});
-
-test('parses durations', () => {
-  expect(['1h 30m', '500ms', '7d'].map(ttlMsOf)).toEqual([5_400_000, 500, 604_800_000]);
-  for (const text of ['', '30', '0s', '-1s', '1.5h']) expect(ttlMsOf(text)).toBeUndefined();
 });
 
 test('accepts exactly the 64-bit integers as amounts', () => {

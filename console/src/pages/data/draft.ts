@@ -46,15 +46,3 @@ export function dataOf(draft: Draft | OpaqueDraft): Uint8Array | undefined {
   const { format, text, lineBreak } = draft;
   return format === 'Hex' ? bytesOfHex(text) : bytesOf(text.replaceAll('\n', lineBreak));
 }
-
-const unitMs: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-
-/** Parses a duration in the CLI's syntax, such as `1h30m`. Returns undefined unless it is valid and positive. */
-export function ttlMsOf(text: string): number | undefined {
-  const compact = text.replace(/\s/g, '');
-  if (!/^(\d{1,12}(ms|[smhd]))+$/.test(compact)) return undefined;
-  const parts = [...compact.matchAll(/(\d+)(ms|[smhd])/g)];
-  return (
-    parts.reduce((sum, [, count, unit = '']) => sum + Number(count) * (unitMs[unit] ?? 0), 0) || undefined
-  );
-}

@@ -4,12 +4,12 @@ import { type ReactElement, useMemo, useState } from 'react';
 import { ConflictPolicy } from '../../gen/kindred/v1/bucket_pb.ts';
 import type { GetResponse } from '../../gen/kindred/v1/kv_pb.ts';
 import { keyText } from '../../text/bytes.ts';
+import { isValidTtl, ttlMsOf } from '../../text/ttl.ts';
 import { Button } from '../../ui/button.tsx';
 import { Notice } from '../../ui/states.tsx';
 import { ValueView } from '../../ui/value-view.tsx';
-import { ttlMsOf } from './draft.ts';
 import { contentOf, formOf, ValueFields } from './value-fields.tsx';
-import { type DialogEvents, isValidTtl, TtlField, WriteDialog } from './write-dialog.tsx';
+import { type DialogEvents, TtlField, WriteDialog } from './write-dialog.tsx';
 import { deleteKey, replaceValue, setTtl, type Target } from './writes.ts';
 
 interface KeyDialogProps extends DialogEvents {

@@ -1,8 +1,8 @@
 import { type ReactElement, type ReactNode, useState } from 'react';
 import { Attempts, type Write } from '../../api/attempts.ts';
+import { isValidTtl } from '../../text/ttl.ts';
 import { ActionDialog } from '../../ui/dialog.tsx';
 import { Field } from '../../ui/field.tsx';
-import { ttlMsOf } from './draft.ts';
 
 export interface DialogEvents {
   onWritten(result: string): void;
@@ -32,10 +32,6 @@ export function WriteDialog({ inputs, prepare, onWritten, ...dialog }: WriteDial
       run={async () => prepare && onWritten(await attempts.run(inputs, prepare))}
     />
   );
-}
-
-export function isValidTtl(text: string): boolean {
-  return text === '' || ttlMsOf(text) !== undefined;
 }
 
 interface TtlFieldProps {

@@ -1,4 +1,4 @@
-import { type ReactElement, useMemo } from 'react';
+import type { ReactElement } from 'react';
 import { usePlacement } from '../../api/queries.ts';
 import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
 import { countText, listText, percentText } from '../../text/format.ts';
@@ -13,7 +13,6 @@ import { Loaded } from '../../ui/states.tsx';
 
 export function RingCard({ topology: { nodes } }: { readonly topology: Topology }): ReactElement {
   const placement = usePlacement('default');
-  const shares = useMemo(() => placement.data && firstReplicaShares(placement.data), [placement.data]);
   const failed = nodes.filter(({ state }) => state === NodeState.FAILED).map(({ id }) => id);
   return (
     <Card title="Hash ring">
@@ -35,11 +34,11 @@ export function RingCard({ topology: { nodes } }: { readonly topology: Topology 
                     <RegionName name={region} />
                   </li>
                 )}
-                {members.map(({ id, state }) => (
+                {members.map(({ id, state, ownedFraction }) => (
                   <li key={id}>
                     <NodeLink id={id} />
                     {state === NodeState.UP ? (
-                      <span className="muted">{percentText(shares?.get(id) ?? 0)}</span>
+                      <span className="muted">{percentText(ownedFraction)}</span>
                     ) : (
                       <NodeStateBadge state={state} />
                     )}
@@ -49,7 +48,8 @@ export function RingCard({ topology: { nodes } }: { readonly topology: Topology 
             ))}
             <p className="muted overview-caption">
               Each slice shows {2 ** table.partitionBits > slicesMax ? 'a sample' : 'one'} partition, with{' '}
-              {layoutText(table)}.
+              {layoutText(table)}. The percentages show ownership: the share of all keys for which a node is a
+              replica.
             </p>
           </>
         )}
@@ -61,18 +61,6 @@ export function RingCard({ topology: { nodes } }: { readonly topology: Topology 
 function layoutText(table: PlacementTable): string {
   const regions = [...new Set(regionsByRank(table).flatMap((region) => region ?? []))];
   return regions.length < 2
-    ? "its first replica on the outside. The percentages are each node's share of the first replicas"
-    : `a band each for ${listText(regions)}, from the outside in. The percentages are each node's share of the first replicas in its region`;
-}
-
-function firstReplicaShares(table: PlacementTable): Map<string, number> {
-  const { nodes, homes, replication } = table;
-  const isFirst = regionsByRank(table).map((region, rank, all) => all.indexOf(region) === rank);
-  const shares = new Map<string, number>();
-  for (const [place, index] of homes.entries()) {
-    if (!isFirst[place % replication]) continue;
-    const id = nodes[index]?.id ?? '';
-    shares.set(id, (shares.get(id) ?? 0) + replication / homes.length);
-  }
-  return shares;
+    ? 'its first replica on the outside'
+    : `a band each for ${listText(regions)}, from the outside in`;
 }

@@ -69,7 +69,7 @@ export function experimentsOn(node: string, region?: string): readonly Experimen
           until: { kind: 'hints', text: 'Waiting for the other nodes to store hints' },
         },
         {
-          text: `Requests still succeed. The other nodes keep each write that ${node} misses as a hint.`,
+          text: `Requests that were in flight during the crash may have failed, but new ones succeed. The other nodes keep each write that ${node} misses as a hint.`,
           button: `Bring ${node} back`,
           action: { kind: 'start', node },
           until: { kind: 'handoff', text: 'Waiting for hinted handoff' },

@@ -6,12 +6,14 @@ import { Card } from '../../ui/page.tsx';
 import type { Act, LoadState } from './control.ts';
 
 const rates = [0, 10, 50, 200];
+const recentSeconds = 5;
 
 const rateText = (rate: number): string => (rate === 0 ? 'Off' : `${rate}/s`);
 
 export function LoadCard({ load, act }: { readonly load: LoadState; readonly act: Act }): ReactElement {
   // The prompt can set any rate.
   const offered = [...new Set([...rates, load.rate])].sort((one, other) => one - other);
+  const isFailing = load.seconds.slice(-recentSeconds).some(({ failed }) => failed > 0);
   const top = Math.max(10, ...load.seconds.map(({ succeeded, failed }) => succeeded + failed));
   return (
     <Card
@@ -32,7 +34,7 @@ export function LoadCard({ load, act }: { readonly load: LoadState; readonly act
             <dt>Succeeded</dt>
             <dd>{countText(load.succeeded)}</dd>
           </div>
-          <div data-tone={load.failed > 0 ? 'danger' : undefined}>
+          <div data-tone={isFailing ? 'danger' : undefined}>
             <dt>Failed</dt>
             <dd>{countText(load.failed)}</dd>
           </div>
@@ -54,6 +56,12 @@ export function LoadCard({ load, act }: { readonly load: LoadState; readonly act
           />
         </svg>
       </div>
+      {load.failed > 0 && (
+        <p className="muted playground-note">
+          Each request goes to one node, and fails if that node crashes, stalls or can't reach a quorum.
+          {!isFailing && ` No request has failed in the last ${recentSeconds} seconds.`}
+        </p>
+      )}
       {load.lastError !== undefined && (
         <p className="muted playground-note">
           Latest failure, through {sentence(load.lastError)}
