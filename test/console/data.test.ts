@@ -11,6 +11,7 @@ import { createClient } from 'nice-grpc';
 import type { Browser, Locator, Page, Route } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
 import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
+import { StartDeleteRequest } from '../../src/gen/kindred/v1/operation.ts';
 import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { consoleFlags, launchBrowser, openTab, respondToPrompt, type Tab } from './browser.ts';
 
@@ -183,6 +184,25 @@ test('deletes by prefix after a count and a confirmation, and only within the ch
   expect(await read('older')).toBe('v');
   await page.getByLabel('Prefix').fill('');
   await button('Delete by prefix').waitFor({ state: 'detached' });
+});
+
+test('stops a running deletion', async () => {
+  const mutations = Array.from({ length: 300 }, (_, index) => ({
+    op: { $case: 'put', value: { key: { key: Buffer.from(`slow/${index}`) }, value: {} } } as const,
+  }));
+  for await (const { status } of node.keyValue.batchWrite({ mutations })) expect(status).toBeUndefined();
+  await open({ prefix: 'slow/' });
+  await button('Delete by prefix').click();
+  await field('To confirm, type the prefix').fill('slow/');
+  const { held } = await holdNext('StartDelete');
+  await button('Delete 300 keys').click();
+  // At this rate, the deletion outlasts the test.
+  const slow = StartDeleteRequest.create({ range: { prefix: Buffer.from('slow/') }, keysPerSecondMax: 1 });
+  const message = StartDeleteRequest.encode(slow).finish();
+  await (await held).continue({ postData: Buffer.of(0, 0, 0, 0, message.length, ...message) });
+  await button('Stop deleting').click();
+  await page.getByRole('heading', { name: 'The deletion was stopped' }).waitFor();
+  await submit('Close');
 });
 
 test('creates, edits and deletes a key, and keeps its content type, metadata and TTL', async () => {

@@ -54,6 +54,19 @@ test('kills the first node under load, and shows suspicion, hints, recovery and 
   await seeEvent(/You killed n1/);
 });
 
+test('explains earlier failures, and no longer shows them in red', async () => {
+  const state = await cluster.state();
+  const load = {
+    ...state.load,
+    failed: 3,
+    seconds: state.load.seconds.map(() => ({ succeeded: 10, failed: 0 })),
+  };
+  await tab.page.route('**/state', (route) => route.fulfill({ json: { ...state, load } }));
+  await seeText('No request has failed in the last 5 seconds.');
+  expect(await tab.page.locator('.playground-load [data-tone="danger"]').count()).toBe(0);
+  await tab.page.unrouteAll({ behavior: 'wait' });
+});
+
 test('the guided experiment cuts and heals the network, and ends with siblings', async () => {
   await button('Split the cluster and create siblings').click();
   await button('Isolate n3').click();

@@ -1,7 +1,7 @@
 /** The loaded keys as a tree or a flat list. Only the visible lines are rendered. */
 
 import { useVirtualizer } from '@tanstack/react-virtual';
-import { ChevronDown, ChevronRight, ListFilter } from 'lucide-react';
+import { ChevronDown, ChevronRight, KeyRound, ListFilter } from 'lucide-react';
 import { type KeyboardEvent, type ReactElement, useEffect, useMemo, useRef, useState } from 'react';
 import { Link } from 'wouter';
 import { keyOfText, keyText } from '../../text/bytes.ts';
@@ -86,6 +86,7 @@ function KeyLink({ line, view }: { readonly line: KeyLine; readonly view: ListVi
       title={key}
     >
       {Date.now() - row.changedAt < 2000 && <i key={row.changedAt} />}
+      {view.isTree && <KeyRound aria-hidden className="muted" size={14} />}
       <code>{label}</code>
       {row.expireTime !== undefined && <TimeLeft until={row.expireTime} />}
       {row.isCrdt && <Badge>CRDT</Badge>}
