@@ -112,14 +112,18 @@ export function DeletionProgress({
   const mayStop = usePermissions().may('operate');
   const { state, progress, counters, error } = query.data;
   const isRunning = state === LongRunning_State.RUNNING;
+  const deleted = counters['keys_deleted'] ?? 0n;
+  // The counter lags behind until the deletion has finished.
+  const partial =
+    deleted === 0n
+      ? 'Kindred may have deleted some keys already.'
+      : `Kindred has deleted at least ${plural(deleted, 'key')}.`;
   const left = counters['keys_left'] ?? 0n;
   return (
     <Dialog title={titles[state] ?? 'Deleting the keys'} onClose={onClose}>
       {isRunning && <Meter fraction={progress}>{percentText(progress)}</Meter>}
       <p role="status">
-        {/* An interrupted deletion doesn't report its last batch. */}
-        Kindred has deleted {state !== LongRunning_State.DONE && 'at least '}
-        {plural(counters['keys_deleted'] ?? 0n, 'key')}.
+        {state === LongRunning_State.DONE ? `Kindred has deleted ${plural(deleted, 'key')}.` : partial}
         {isRunning && ` If you close this dialog, the deletion continues on ${nodeId}.`}
       </p>
       {left > 0n && (
