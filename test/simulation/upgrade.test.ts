@@ -25,6 +25,20 @@ test.each([1, 2, 3, 4])(
   },
 );
 
+// The upgrade profile uses only the features that release 0.1.0 has.
+test.each(['updates', 'linearizable', 'scans', 'grow', 'regions'] as const)(
+  'a cluster that mixes release 0.3.0 with this one passes the %s profile',
+  needsHistory,
+  async (profile) => {
+    const earlier = await releasedProgram(releaseCommits['0.3.0']);
+    const plan = planOf(2, profile);
+    const { violations, crash } = await runSeed(plan, {
+      programOf: (node, life) => ((plan.nodes.indexOf(node) + life) % 2 === 0 ? thisRelease : earlier),
+    });
+    expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
+  },
+);
+
 const nextFormat = newestFormat + 1;
 const nextRelease: NodeProgram = {
   ...thisRelease,
