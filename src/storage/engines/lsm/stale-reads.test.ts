@@ -86,6 +86,8 @@ describe.each([
     const level = (opened.mock.contexts as Level[]).find(
       ({ location }) => location === join(path, 'lsm'),
     ) as Level;
+    // Move the engine's sentinel key to a table of its own, or it would change which tables overlap.
+    await level.compactRange(everything.to, everything.to);
     await level.put(first, first);
     const iterator = iterate(engine)?.[Symbol.asyncIterator]();
     expect(await iterator?.next()).toMatchObject({ done: false });
