@@ -6,7 +6,7 @@
  * version that the record superseded, because that version would be resurrected.
  *
  * `no-early-expiry`: a replica may collect a value with a TTL only if a wall clock has reached the expiration time while the replica
- * held the value. What the clocks showed before the value arrived is no excuse.
+ * held the value. What the clocks showed before the value arrived doesn't count.
  *
  * `handed-over-before-dropped`: a former replica drops a record only after a current replica has its contents.
  *

@@ -20,7 +20,7 @@ function injectorFor(world: TestWorld): { readonly injector: FaultInjector; read
   const clock = {
     jump: (micros: number) => note(`jump ${micros}`),
     stall: () => note('still'),
-    goOn: () => note('goes on'),
+    goOn: () => note('resumes'),
   };
   const network = { slow: (from: string, to: string, micros: number) => note(`${from} ${to} ${micros}`) };
   const process = { disk, clock } as unknown as SimulatedProcess;
@@ -53,7 +53,7 @@ test.each<[kind: string, fields: Twice, reported: readonly string[]]>([
     ],
     ['10: jump 5000', '20: jump -2000', '40: jump -5000', '60: jump 2000'],
   ],
-  ['clock-stop', [{}, {}], ['10: still', '20: still', '40: still', '60: goes on']],
+  ['clock-stop', [{}, {}], ['10: still', '20: still', '40: still', '60: resumes']],
   [
     'slow-link',
     [

@@ -89,7 +89,7 @@ export class MemoryCoordination implements Coordination {
       kind: 'written',
       dot: decision.dot,
       context: contextOf(decision.record),
-      versionsHeld: siblingsIncluding(decision.record, decision.dot),
+      versionsHeld: siblingsIncluding(decision.record, decision.dot, this.#nowMicros()),
       state: decision.record.state,
       report: {
         achieved: operation.strength,
