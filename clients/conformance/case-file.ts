@@ -168,7 +168,7 @@ const checked = {
 };
 
 const reply: z.ZodType<ScriptedReply> = z.union([
-  z.strictObject({ succeed: z.literal(true) }),
+  z.strictObject({ succeed: z.literal(true), paddingBytes: z.number().int().positive().optional() }),
   z.strictObject({
     fail: z.strictObject({
       code: z.string(),

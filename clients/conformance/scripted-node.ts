@@ -3,6 +3,7 @@
  * conditions that are hard to produce on real nodes, such as a full disk, overload or a series of failures.
  */
 
+import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
 import {
   status as Code,
   type MethodDefinition,
@@ -29,7 +30,11 @@ import type { JsonObject } from './template.ts';
 
 /** One scripted response. Requests after the end of the script succeed. */
 export type ScriptedReply =
-  | { readonly succeed: true }
+  | {
+      readonly succeed: true;
+      /** Enlarges the response with an unknown field, which the testee doesn't have to report back. */
+      readonly paddingBytes?: number | undefined;
+    }
   | {
       readonly fail: {
         readonly code: string;
@@ -59,6 +64,7 @@ interface Received {
 type Call<Request> = Pick<ServerUnaryCall<Request, unknown>, 'request' | 'metadata'>;
 
 const context = Buffer.from('made by the scripted node');
+const unknownField = 1_000;
 const report = { coordinator: 'scripted', topologyEpoch: 1 };
 
 export class ScriptedNode {
@@ -118,7 +124,8 @@ export class ScriptedNode {
       responseStream: false,
       requestDeserialize: (bytes) => request.decode(bytes),
       requestSerialize: () => Buffer.alloc(0),
-      responseSerialize: (message) => Buffer.from(response.encode(message).finish()),
+      responseSerialize: (message) =>
+        Buffer.concat([response.encode(message).finish(), paddingOf(message as Padded)]),
       responseDeserialize: () => {
         throw new Error('a server never decodes responses');
       },
@@ -167,13 +174,25 @@ export class ScriptedNode {
     this.#lastMs = nowMs;
     const reply = this.#replies.shift() ?? { succeed: true };
     if ('succeed' in reply) {
-      done(null, response);
+      done(null, { ...response, paddingBytes: reply.paddingBytes });
       return;
     }
     const { code, detail } = reply.fail;
     const message = 'scripted failure';
     done(grpcStatusOf({ code: codeOf(code), message, detail: detail && detailOf(detail) }));
   }
+}
+
+interface Padded {
+  readonly paddingBytes: number | undefined;
+}
+
+function paddingOf({ paddingBytes }: Padded): Uint8Array {
+  if (paddingBytes === undefined) return new Uint8Array(0);
+  return new BinaryWriter()
+    .tag(unknownField, WireType.LengthDelimited)
+    .bytes(new Uint8Array(paddingBytes))
+    .finish();
 }
 
 function codeOf(name: string): Code {

@@ -28,8 +28,9 @@ const (
 
 	userAgent = "kindred-go/0.4.0"
 
-	// gRPC's default limit is 4 MiB, but a record may hold 8 MiB and a batch may hold more.
-	maxReceiveBytes = 16 << 20
+	// This is the size of the largest protobuf message.
+	// Replicas never reject a merge, so a lower limit could make a key unreadable.
+	maxReceiveBytes = 1<<31 - 1
 )
 
 // A Client reads and writes keys in one cluster through any of its nodes. It is safe for concurrent use. Create it once

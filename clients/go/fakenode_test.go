@@ -277,5 +277,6 @@ func (n *fakeNode) GetTopology(context.Context, *kindredv1.GetTopologyRequest) (
 	if n.onTopology == nil {
 		return new(kindredv1.GetTopologyResponse), nil
 	}
-	return &kindredv1.GetTopologyResponse{RegionStatus: n.onTopology()}, nil
+	topology := &kindredv1.Topology{Nodes: []*kindredv1.Node{{Datacenter: "us"}, {Datacenter: "eu"}, {Datacenter: "us"}}}
+	return &kindredv1.GetTopologyResponse{Topology: topology, RegionStatus: n.onTopology()}, nil
 }

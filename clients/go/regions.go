@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"net"
 	"regexp"
@@ -89,6 +90,8 @@ type regions struct {
 	problems map[string]string // Why the last probe of an address failed.
 	policy   failoverPolicy
 	leave    context.CancelFunc
+	// unreported holds the configured regions that the client hasn't warned about.
+	unreported []string
 }
 
 func newRegions(c *Client) (*regions, error) {
@@ -98,6 +101,7 @@ func newRegions(c *Client) (*regions, error) {
 		return r, nil
 	}
 	r.policy = failoverPolicy{regions: append([]string{own}, c.options.failover...), region: own}
+	r.unreported = slices.Clone(r.policy.regions)
 	o := c.options
 	o.dial = []grpc.DialOption{grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return nil, r.problem() })}
 	var err error
@@ -250,6 +254,9 @@ func (r *regions) publish() {
 
 func (r *regions) probe(ctx context.Context, e *endpoint) (health nodeHealth, ok bool) {
 	response, err := kindredv1.NewTopologyServiceClient(e.conn).GetTopology(ctx, new(kindredv1.GetTopologyRequest))
+	for _, problem := range r.takeUnknown(response.GetTopology().GetNodes()) {
+		slog.Warn("kindred: " + problem + "; check the region and failover settings")
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err != nil && status.Code(err) != codes.Unimplemented {
@@ -272,4 +279,33 @@ func (r *regions) probe(ctx context.Context, e *endpoint) (health nodeHealth, ok
 		health.lag = max(health.lag, lag.GetLag().AsDuration())
 	}
 	return health, true
+}
+
+// takeUnknown describes each configured region that the cluster lacks, but only once. Such a name may be a typo, but it
+// may also be a region that has been removed, so the client only warns.
+func (r *regions) takeUnknown(nodes []*kindredv1.Node) (problems []string) {
+	if len(nodes) == 0 {
+		return nil
+	}
+	var known []string
+	for _, node := range nodes {
+		if name := node.GetDatacenter(); name != "" && !slices.Contains(known, name) {
+			known = append(known, name)
+		}
+	}
+	slices.Sort(known)
+	listed := "the cluster has no regions"
+	if len(known) > 0 {
+		listed = "the regions are " + strings.Join(known, ", ")
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unreported = slices.DeleteFunc(r.unreported, func(name string) bool {
+		if slices.Contains(known, name) {
+			return false
+		}
+		problems = append(problems, fmt.Sprintf("unknown region %q (%s)", name, listed))
+		return true
+	})
+	return problems
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log"
 	"maps"
 	"math"
 	"os"
@@ -104,6 +105,23 @@ func TestClientStaysInItsRegion(t *testing.T) {
 	_, err := connectURL(t, us.address, WithRegion("eu")).Put(t.Context(), "default", "k", Value{})
 	if err == nil || errors.Is(err, ErrOutcomeUnknown) || !strings.Contains(err.Error(), "no endpoint is in region eu ("+us.address+": us)") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestUnknownRegionsAreLoggedOnce(t *testing.T) {
+	var logged strings.Builder
+	before := log.Writer()
+	log.SetOutput(&logged)
+	c := connectURL(t, "kindred://"+nodeInRegion(t, "us", nil).address+"?region=EU&failover=asia,us")
+	_, err := c.Get(t.Context(), "default", "k")
+	log.SetOutput(before)
+	if c.Region() != "us" {
+		t.Errorf("the client uses %s, and the read returned %v", c.Region(), err)
+	}
+	for name, want := range map[string]int{"EU": 1, "asia": 1, "us": 0} {
+		if strings.Count(logged.String(), `unknown region "`+name+`" (the regions are eu, us)`) != want {
+			t.Errorf("want %d warnings about %s, got %q", want, name, logged.String())
+		}
 	}
 }
 

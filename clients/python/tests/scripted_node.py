@@ -66,9 +66,11 @@ class ScriptedNode(kv_pb2_grpc.KeyValueServiceServicer, watch_pb2_grpc.WatchServ
         self._server = grpc.server(ThreadPoolExecutor(16), options=[("grpc.so_reuseport", 0)])
         kv_pb2_grpc.add_KeyValueServiceServicer_to_server(self, self._server)
         watch_pb2_grpc.add_WatchServiceServicer_to_server(self, self._server)
+        nodes = [topology_pb2.Node(datacenter=region) for region in ("us", "eu", "us")]
         get_topology: Any = grpc.unary_unary_rpc_method_handler(
             lambda _request, _context: topology_pb2.GetTopologyResponse(
-                region_status=self.region_status
+                topology=topology_pb2.Topology(nodes=nodes),
+                region_status=self.region_status,
             ).SerializeToString()
         )
         self._server.add_generic_rpc_handlers(

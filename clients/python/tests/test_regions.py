@@ -59,6 +59,15 @@ async def test_client_stays_in_its_region(make_client: MakeClient) -> None:
         assert (raised.value.outcome, us.received) == (Outcome.NOT_APPLIED, [])
 
 
+def test_unknown_regions_are_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+    with node_in("us") as us, Client(us.address, region="EU", failover=["ap", "us"], timeout=30) as client:
+        client.get("default", "k")
+    assert [message.split(";")[0] for message in caplog.messages] == [
+        f'The Kindred client is configured with unknown region "{name}" (the regions are eu, us)'
+        for name in ("EU", "ap")
+    ]
+
+
 async def test_failover_moves_a_watch(make_client: MakeClient) -> None:
     def hang(context: grpc.ServicerContext) -> None:
         ended = threading.Event()

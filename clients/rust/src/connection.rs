@@ -21,8 +21,8 @@ pub type Transport = InterceptedService<Channel, Authorization>;
 
 pub(crate) type Stub = KeyValueServiceClient<Transport>;
 
-/// A record can be 8 MiB, and a response contains the whole record with all its siblings.
-pub(crate) const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The size of the largest protobuf message. Replicas never reject a merge, so a lower limit could make a key unreadable.
+pub(crate) const MESSAGE_BYTES_MAX: usize = (1 << 31) - 1;
 
 /// The flow control window of a stream. It is large enough for the responses to a full pipeline.
 pub(crate) const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;

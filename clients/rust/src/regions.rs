@@ -1,6 +1,6 @@
 //! Learns the region of each endpoint, and keeps a client that has a region within it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::connection::{Connection, Endpoint};
 use crate::error::Kind;
 use crate::failover_policy::{FailoverPolicy, NodeHealth};
 use crate::proto::topology_service_client::TopologyServiceClient;
-use crate::proto::{GetTopologyRequest, GetTopologyResponse};
+use crate::proto::{GetTopologyRequest, GetTopologyResponse, Node};
 use crate::{ClientBuilder, retry};
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -100,6 +100,8 @@ struct State {
     region_of: HashMap<String, String>,
     /// Why the last probe of an address failed.
     problems: HashMap<String, String>,
+    /// The configured regions that the client hasn't warned about.
+    unreported: Vec<String>,
 }
 
 impl Regions {
@@ -116,6 +118,7 @@ impl Regions {
             changed,
             state: Mutex::new(State {
                 policy: FailoverPolicy::new(options.names()),
+                unreported: options.names(),
                 ..State::default()
             }),
         })
@@ -245,7 +248,9 @@ impl Regions {
                 return None;
             }
         };
-        for node in response.topology.unwrap_or_default().nodes {
+        let nodes = response.topology.unwrap_or_default().nodes;
+        let unknown = take_unknown(&mut state.unreported, &nodes);
+        for node in nodes {
             // What an endpoint says about itself takes precedence, because nodes may advertise addresses such as
             // 127.0.0.1.
             if !node.datacenter.is_empty()
@@ -262,6 +267,9 @@ impl Regions {
             .region_of
             .insert(endpoint.address.clone(), status.region.clone());
         drop(state);
+        for problem in unknown {
+            log::warn!("{problem}; check the region and failover settings");
+        }
         if before.as_ref() != Some(&status.region) {
             self.changed.send_replace(());
         }
@@ -314,4 +322,27 @@ impl Regions {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Removes and describes the regions that the cluster lacks. Such a name may be a typo, but it may also be a region that
+/// has been removed, so the client only warns.
+pub(crate) fn take_unknown(names: &mut Vec<String>, nodes: &[Node]) -> Vec<String> {
+    if nodes.is_empty() {
+        return Vec::new();
+    }
+    let mut known: BTreeSet<_> = nodes.iter().map(|node| node.datacenter.as_str()).collect();
+    known.remove("");
+    let unknown: Vec<_>;
+    (*names, unknown) = names
+        .drain(..)
+        .partition(|name| known.contains(name.as_str()));
+    let regions = if known.is_empty() {
+        "the cluster has no regions".to_owned()
+    } else {
+        format!("the regions are {}", Vec::from_iter(known).join(", "))
+    };
+    unknown
+        .iter()
+        .map(|name| format!("unknown region {name:?} ({regions})"))
+        .collect()
 }

@@ -57,8 +57,8 @@ export class Endpoint {
       'grpc.keepalive_timeout_ms': 5000,
       'grpc.initial_reconnect_backoff_ms': 100,
       'grpc.max_reconnect_backoff_ms': 2000,
-      // A record with all its siblings can exceed 8 MiB.
-      'grpc.max_receive_message_length': 16 * 1024 * 1024,
+      // This is the size of the largest protobuf message. Replicas never reject a merge, so a lower limit could make a key unreadable.
+      'grpc.max_receive_message_length': 2 ** 31 - 1,
       // The default window limits a response to 64 KiB per round trip, which is slow over long distances.
       'grpc-node.flow_control_window': 4 * 1024 * 1024,
       // Don't share connections between clients in one process, so that closing one client doesn't affect another.

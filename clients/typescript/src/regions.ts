@@ -4,7 +4,7 @@ import { ClientError, Status } from 'nice-grpc';
 import type { Attempts } from './attempts.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
 import { FailoverPolicy, type NodeHealth } from './failover-policy.ts';
-import type { RegionStatus } from './gen/kindred/v1/topology.ts';
+import type { Node, RegionStatus } from './gen/kindred/v1/topology.ts';
 
 /** A switch from one region to another. */
 export interface RegionChange {
@@ -41,6 +41,8 @@ export class Regions {
   readonly #regionOf = new Map<string, string>();
   /** Why the last probe of an address failed. */
   readonly #problems = new Map<string, string>();
+  /** The configured regions that the client hasn't warned about. */
+  readonly #unreported = new Set<string>();
   readonly #endpoints: Endpoints;
   readonly #attempts: Attempts;
   readonly #options: RegionOptions;
@@ -54,6 +56,7 @@ export class Regions {
     this.#options = options;
     if (options.region === undefined) return;
     this.#policy = new FailoverPolicy(options.region, options.failover ?? []);
+    for (const name of [options.region, ...(options.failover ?? [])]) this.#unreported.add(name);
     endpoints.restrictTo(this);
   }
 
@@ -134,7 +137,9 @@ export class Regions {
     try {
       const response = await topology.getTopology({}, this.#attempts.call(signal));
       status = response.regionStatus;
-      for (const node of response.topology?.nodes ?? []) {
+      const nodes = response.topology?.nodes ?? [];
+      this.#reportUnknown(nodes);
+      for (const node of nodes) {
         // What an endpoint says about itself takes precedence, because nodes may advertise addresses such as 127.0.0.1.
         if (!this.#regionOf.get(node.address) && node.datacenter)
           this.#regionOf.set(node.address, node.datacenter);
@@ -151,5 +156,21 @@ export class Regions {
       lag ? lag.seconds * 1000 + lag.nanos / 1e6 : Number.POSITIVE_INFINITY,
     );
     return { region, ready, lagMs: Math.max(0, ...lagsMs) };
+  }
+
+  /** An unknown name may be a typo, but it may also be a region that has been removed, so the client only warns. */
+  #reportUnknown(nodes: readonly Node[]): void {
+    if (nodes.length === 0) return;
+    const known = [...new Set(nodes.map(({ datacenter }) => datacenter))].filter(Boolean).sort();
+    for (const name of this.#unreported) {
+      if (known.includes(name)) continue;
+      this.#unreported.delete(name);
+      const regions =
+        known.length === 0 ? 'the cluster has no regions' : `the regions are ${known.join(', ')}`;
+      process.emitWarning(
+        `unknown region "${name}" (${regions}); check the region and failover settings`,
+        'KindredWarning',
+      );
+    }
   }
 }

@@ -63,6 +63,23 @@ test('uses only its region, and says so if the region has no endpoint', async ()
   expect(() => new Client('kindred://a?region=eu&failover=eu')).toThrow('distinct');
 });
 
+test('warns once about each region that the cluster lacks, and still fails over', {
+  timeout: 60_000,
+}, async () => {
+  using warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+  const topology = { nodes: ['us', 'eu', 'us'].map((datacenter) => ({ datacenter })) };
+  await using us = await nodeIn('us', {
+    getTopology: async () =>
+      GetTopologyResponse.fromPartial({ topology, regionStatus: { region: 'us', ready: true } }),
+  });
+  using client = new Client(`kindred://${us.address}?region=EU&failover=ap,us`, { timeoutMs });
+  expect((await client.get('default', 'k')).report.region).toBe('us');
+  expect(warn.mock.calls).toEqual([
+    [expect.stringContaining('unknown region "EU" (the regions are eu, us)'), 'KindredWarning'],
+    [expect.stringContaining('unknown region "ap"'), 'KindredWarning'],
+  ]);
+});
+
 test('fails over, notifies the application and moves a watch', { timeout: 60_000 }, async () => {
   let isReady = true;
   await using eu = await nodeIn('eu', {}, () => isReady);

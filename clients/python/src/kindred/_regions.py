@@ -20,7 +20,7 @@ from kindred._failover_policy import FailoverPolicy, NodeHealth
 from kindred._failure import Failure, from_rpc_error
 from kindred._steps import Call, Sleep, Steps
 from kindred.errors import InvalidRequestError, KindredError, Outcome
-from kindred.v1.topology_pb2 import GetTopologyRequest, GetTopologyResponse
+from kindred.v1.topology_pb2 import GetTopologyRequest, GetTopologyResponse, Node
 
 if TYPE_CHECKING:
     from kindred._endpoints import Endpoints
@@ -45,6 +45,8 @@ class Regions:
         self._region_of: dict[str, str] = {}
         """The region of each known address. It is empty for a node of a cluster without regions."""
         self._problems: dict[str, str] = {}
+        self._unreported: list[str] = []
+        """The configured regions that the client hasn't warned about."""
         self._lock = threading.Lock()
         self._closed = threading.Event()
         self._start: Callable[[], object] | None = None
@@ -73,6 +75,7 @@ class Regions:
                     "region and failover must be distinct region names, such as eu and us"
                 )
         policy = self.policy = FailoverPolicy(names)
+        self._unreported = names
         self._endpoints.active = []
 
         def start() -> None:
@@ -204,6 +207,7 @@ class Regions:
                 self._problems[address] = reply.message
                 return None
             reply = GetTopologyResponse()
+        self._report_unknown(reply.topology.nodes)
         status = reply.region_status
         with self._lock:
             for node in reply.topology.nodes:
@@ -217,3 +221,19 @@ class Regions:
             each.lag.ToMilliseconds() / 1000 if each.HasField("lag") else math.inf for each in status.lags
         ]
         return NodeHealth(status.region, status.ready, max(lags, default=0.0))
+
+    def _report_unknown(self, nodes: Sequence[Node]) -> None:
+        """An unknown name may be a typo, but it may also be a removed region, so the client only warns."""
+        if not nodes:
+            return
+        known = sorted({node.datacenter for node in nodes} - {""})
+        with self._lock:
+            unknown = [name for name in self._unreported if name not in known]
+            self._unreported = [name for name in self._unreported if name in known]
+        for name in unknown:
+            log.warning(
+                'The Kindred client is configured with unknown region "%s" (%s); '
+                "check the region and failover settings",
+                name,
+                f"the regions are {', '.join(known)}" if known else "the cluster has no regions",
+            )

@@ -10,8 +10,9 @@ from kindred.errors import InvalidRequestError
 from kindred.options import ReadOptions, WriteOptions
 from kindred.resolvers import Resolver
 
-# A record can be up to 8 MiB, and a response is slightly larger than its record.
-_RECEIVE_BYTES_MAX = 16 * 1024 * 1024
+# This is the size of the largest protobuf message.
+# Replicas never reject a merge, so a lower limit could make a key unreadable.
+_RECEIVE_BYTES_MAX = 2**31 - 1
 
 Token = str | Callable[[], str]
 Metadata = tuple[tuple[str, str], ...] | None

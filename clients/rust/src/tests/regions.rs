@@ -10,6 +10,7 @@ use super::node::{Node, Reply, failure};
 use super::{Op, OpResult, client_of, found};
 use crate::failover_policy::{FailoverPolicy, NodeHealth};
 use crate::proto::{self, ErrorReason, WriteOutcome};
+use crate::regions::take_unknown;
 use crate::{ClientBuilder, ConsistencyLevel, Outcome};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -43,6 +44,29 @@ fn the_policy_passes_the_shared_cases() {
             assert_eq!(step["isSwitching"], policy.is_switching, "{}", case["name"]);
         }
     }
+}
+
+#[test]
+fn reports_each_unknown_region_once() {
+    let node = |region: &str| proto::Node {
+        datacenter: region.to_owned(),
+        ..proto::Node::default()
+    };
+    let nodes = ["us", "eu", "us"].map(node);
+    let mut names = ["EU", "us", "ap"].map(String::from).to_vec();
+    assert!(take_unknown(&mut names, &[]).is_empty());
+    assert_eq!(
+        take_unknown(&mut names, &nodes),
+        [
+            r#"unknown region "EU" (the regions are eu, us)"#,
+            r#"unknown region "ap" (the regions are eu, us)"#
+        ]
+    );
+    assert!(take_unknown(&mut names, &nodes).is_empty());
+    assert_eq!(
+        take_unknown(&mut names, &[node("")]),
+        [r#"unknown region "us" (the cluster has no regions)"#]
+    );
 }
 
 fn set_status(node: &Node, region: &str, ready: bool) {

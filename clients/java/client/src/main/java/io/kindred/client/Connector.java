@@ -16,8 +16,8 @@ import java.util.function.Supplier;
 /** Creates a client's channels. */
 final class Connector {
 
-  /** A record can be 8 MiB, and concurrent writes can temporarily make it larger. */
-  private static final int MESSAGE_BYTES_MAX = 16 << 20;
+  /** Replicas never reject a merge, so a lower limit could make a key unreadable. */
+  private static final int MESSAGE_BYTES_MAX = Integer.MAX_VALUE;
 
   private static final int CONNECT_MILLIS_MAX = 2_000;
   private static final long KEEPALIVE_SECONDS = 10;

@@ -12,6 +12,7 @@ import io.kindred.v1.RegionLag;
 import io.kindred.v1.RegionStatus;
 import io.kindred.v1.TopologyServiceGrpc;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -37,6 +38,9 @@ final class Regions {
   /** Why the last probe of an address failed. */
   private final Map<String, String> problems = new ConcurrentHashMap<>();
 
+  /** The configured regions that the client hasn't warned about. */
+  private final List<String> unreported = new ArrayList<>();
+
   private final Set<Runnable> onSwitch = ConcurrentHashMap.newKeySet();
 
   /** Null if the client has no region. */
@@ -56,6 +60,7 @@ final class Regions {
   void restrict(List<String> names, Engine engine, BiConsumer<String, String> notify) {
     synchronized (this) {
       policy = new FailoverPolicy(names);
+      unreported.addAll(names);
       publish();
     }
     Context.ROOT.run(() -> probeAll(names.size() > 1, engine, notify));
@@ -234,6 +239,7 @@ final class Regions {
   }
 
   private synchronized NodeHealth learn(Endpoint endpoint, GetTopologyResponse response) {
+    reportUnknown(response.getTopology().getNodesList());
     for (Node node : response.getTopology().getNodesList()) {
       // What an endpoint says about itself takes precedence, because nodes may advertise addresses
       // such as 127.0.0.1.
@@ -247,6 +253,32 @@ final class Regions {
     publish();
     long lagMillis = status.getLagsList().stream().mapToLong(Regions::millis).max().orElse(0);
     return new NodeHealth(status.getRegion(), status.getReady(), lagMillis);
+  }
+
+  /** An unknown name may be a typo, but it may also be a removed region, so this only warns. */
+  private void reportUnknown(List<Node> nodes) {
+    if (nodes.isEmpty()) {
+      return;
+    }
+    List<String> known =
+        nodes.stream()
+            .map(Node::getDatacenter)
+            .filter(name -> !name.isEmpty())
+            .distinct()
+            .sorted()
+            .toList();
+    String regions =
+        known.isEmpty()
+            ? "the cluster has no regions"
+            : "the regions are " + String.join(", ", known);
+    for (String name : unreported) {
+      if (!known.contains(name)) {
+        String problem = "unknown region \"" + name + "\" (" + regions + ")";
+        System.getLogger(KindredClient.class.getName())
+            .log(System.Logger.Level.WARNING, problem + "; check the region and failover settings");
+      }
+    }
+    unreported.retainAll(known);
   }
 
   private static long millis(RegionLag lag) {

@@ -22,6 +22,8 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
@@ -103,6 +105,22 @@ class RegionsTest {
       assertEquals(WriteOutcome.NOT_APPLIED, error.outcome());
       assertEquals(0, us.gets.size() + us.puts.size());
     }
+  }
+
+  @Test
+  void unknownRegionsAreLoggedOnce() {
+    List<String> logged = new CopyOnWriteArrayList<>();
+    Logger logger = Logger.getLogger(KindredClient.class.getName());
+    logger.setFilter(entry -> !logged.add(entry.getMessage()));
+    try (KindredClient client = builder().region("EU").failover("ap", "us").build()) {
+      client.get(KEY);
+    } finally {
+      logger.setFilter(null);
+    }
+    assertEquals(1, us.gets.size());
+    assertEquals(2, logged.size(), logged::toString);
+    assertTrue(logged.get(0).contains("unknown region \"EU\" (the regions are eu, us)"));
+    assertTrue(logged.get(1).contains("unknown region \"ap\""));
   }
 
   @Test

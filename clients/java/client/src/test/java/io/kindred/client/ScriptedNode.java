@@ -241,7 +241,14 @@ final class ScriptedNode extends KeyValueServiceImplBase implements AutoCloseabl
     @Override
     public void getTopology(
         GetTopologyRequest request, StreamObserver<GetTopologyResponse> observer) {
-      succeed(observer, GetTopologyResponse.newBuilder().setRegionStatus(region).build());
+      GetTopologyResponse.Builder response =
+          GetTopologyResponse.newBuilder().setRegionStatus(region);
+      if (!region.getRegion().isEmpty()) {
+        for (String name : List.of("us", "eu", "us")) {
+          response.getTopologyBuilder().addNodesBuilder().setDatacenter(name);
+        }
+      }
+      succeed(observer, response.build());
     }
 
     @Override
