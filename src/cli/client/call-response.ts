@@ -42,15 +42,13 @@ class ResponseReader {
   /** Resolves when the stream has closed, with undefined if the call succeeded. */
   readonly ended: Promise<CallEnd | undefined>;
   readonly #stream: ClientHttp2Stream;
-  readonly #bytesMax: number;
   readonly #reader: MessageReader;
   readonly #headers: IncomingHttpHeaders = {};
   #canceled: CallEnd | undefined;
 
-  constructor(stream: ClientHttp2Stream, bytesMax: number) {
+  constructor(stream: ClientHttp2Stream) {
     this.#stream = stream;
-    this.#bytesMax = bytesMax;
-    this.#reader = new MessageReader(bytesMax, (message) => this.messages.push(message));
+    this.#reader = new MessageReader(RESPONSE_BYTES_MAX, (message) => this.messages.push(message));
     const { session } = stream;
     const headers = this.#headers;
     let error: Error | undefined;
@@ -73,7 +71,7 @@ class ResponseReader {
     const fault = this.#reader.read(chunk);
     if (fault?.kind === 'compressed') this.cancel(malformed);
     else if (fault !== undefined) {
-      const message = `Received message larger than max (${fault.bytes} vs ${this.#bytesMax})`;
+      const message = `Received message larger than max (${fault.bytes} vs ${RESPONSE_BYTES_MAX})`;
       this.cancel({ code: 'RESOURCE_EXHAUSTED', message });
     }
   }
@@ -95,7 +93,7 @@ export async function receiveResponse(
   giveUp: AbortSignal,
   tooLate: string,
 ): Promise<Uint8Array | CallEnd> {
-  const response = new ResponseReader(stream, RESPONSE_BYTES_MAX);
+  const response = new ResponseReader(stream);
   const onGiveUp = (): void => response.cancel({ code: 'DEADLINE_EXCEEDED', message: tooLate });
   // If the process was paused, the deadline may have passed before anything was sent.
   if (giveUp.aborted) onGiveUp();
@@ -114,8 +112,6 @@ export interface StreamOptions {
   readonly stop: AbortSignal;
   /** A server that sends no message for this long is considered dead, and its connection is dropped. Default: no limit. */
   readonly silentMsMax?: number;
-  /** The size limit of a response message. Default: {@link RESPONSE_BYTES_MAX}. */
-  readonly bytesMax?: number;
 }
 
 /**
@@ -124,9 +120,9 @@ export interface StreamOptions {
  */
 export async function* receiveMessages(
   stream: ClientHttp2Stream,
-  { silentMsMax, bytesMax = RESPONSE_BYTES_MAX }: StreamOptions,
+  { silentMsMax }: StreamOptions,
 ): AsyncGenerator<Uint8Array, CallEnd | undefined> {
-  const response = new ResponseReader(stream, bytesMax);
+  const response = new ResponseReader(stream);
   const onSilence = (): void =>
     stream.session?.destroy(new Error(`the server sent nothing for ${silentMsMax} ms`));
   const listen = () => (silentMsMax === undefined ? undefined : setTimeout(onSilence, silentMsMax));
