@@ -54,8 +54,8 @@ export interface GetResponse {
   versions: Version[];
   /**
    * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-   * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-   * cluster.
+   * as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+   * this cluster.
    */
   context: Uint8Array;
   /** Details of how the read was served. */
@@ -146,7 +146,7 @@ export interface PutRequest {
   causality:
     | //
     /**
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
      * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
      * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      */
@@ -234,7 +234,7 @@ export interface PutResponse {
     | boolean
     | undefined;
   /**
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+   * A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
    * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
    * not applied, the context covers the current state.
    */
@@ -278,9 +278,9 @@ export interface DeleteRequest {
   causality:
     | //
     /**
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+     * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+     * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      */
     { $case: "context"; value: Uint8Array }
     | //
@@ -318,7 +318,7 @@ export interface DeleteResponse {
     | boolean
     | undefined;
   /**
-   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+   * A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
    * re-create the key. If the deletion was not applied, the context covers the current state.
    */
   context: Uint8Array;
@@ -372,7 +372,7 @@ export interface TouchRequest {
     { $case: "never"; value: boolean }
     | undefined;
   /**
-   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+   * A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
    * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
    * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
    */
@@ -388,7 +388,7 @@ export interface TouchResponse {
    * written.
    */
   applied: boolean;
-  /** A context that covers the current state of the key, at most 4 KiB. */
+  /** A context that covers the current state of the key, at most 64 KiB. */
   context: Uint8Array;
   /** The replication status of the write at the time of the response. It is unset if the touch was not applied. */
   report: WriteReport | undefined;
@@ -406,7 +406,7 @@ export interface UpdateRequest {
    */
   changes: Change[];
   /**
-   * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+   * A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
    * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
    * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    */
@@ -527,7 +527,7 @@ export interface UpdateResponse {
     | MergedValue
     | undefined;
   /**
-   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+   * A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
    * removals affect only that state. To read your own update at any consistency level, pass it as
    * `ReadOptions.min_context`.
    */
@@ -728,7 +728,7 @@ export interface GetWriteOutcomeResponse {
   dot:
     | Dot
     | undefined;
-  /** A context that covers the state of the queried replicas, at most 4 KiB. */
+  /** A context that covers the state of the queried replicas, at most 64 KiB. */
   context: Uint8Array;
 }
 

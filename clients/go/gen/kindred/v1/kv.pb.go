@@ -266,8 +266,8 @@ type GetResponse struct {
 	// value. Deletions and expired values appear as `deleted`.
 	Versions []*Version `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`
 	// An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-	// as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-	// cluster.
+	// as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+	// this cluster.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
 	// Details of how the read was served.
 	Report *ReadReport `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`
@@ -506,7 +506,7 @@ type isPutRequest_Causality interface {
 }
 
 type PutRequest_Context struct {
-	// A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+	// A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
 	// context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
 	// call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3,oneof"`
@@ -681,7 +681,7 @@ type PutResponse struct {
 	// Whether the value was stored. This field is set only in linearizable buckets. False means that the condition was
 	// not met and nothing was written.
 	Applied *bool `protobuf:"varint,1,opt,name=applied,proto3,oneof" json:"applied,omitempty"`
-	// A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+	// A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
 	// this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
 	// not applied, the context covers the current state.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
@@ -906,9 +906,9 @@ type isDeleteRequest_Causality interface {
 }
 
 type DeleteRequest_Context struct {
-	// A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-	// context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-	// call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+	// A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+	// the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+	// the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3,oneof"`
 }
 
@@ -928,7 +928,7 @@ type DeleteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Whether the deletion was applied. See `PutResponse.applied`.
 	Applied *bool `protobuf:"varint,1,opt,name=applied,proto3,oneof" json:"applied,omitempty"`
-	// A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+	// A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
 	// re-create the key. If the deletion was not applied, the context covers the current state.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
 	// The current state of the key. See `PutResponse.current`.
@@ -1040,7 +1040,7 @@ type TouchRequest struct {
 	//	*TouchRequest_ExpireTime
 	//	*TouchRequest_Never
 	Expiry isTouchRequest_Expiry `protobuf_oneof:"expiry"`
-	// A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+	// A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
 	// context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
 	// `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
 	Context []byte `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
@@ -1168,7 +1168,7 @@ type TouchResponse struct {
 	// Whether the expiration time was changed. False means that the key was absent, deleted or expired, so nothing was
 	// written.
 	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
-	// A context that covers the current state of the key, at most 4 KiB.
+	// A context that covers the current state of the key, at most 64 KiB.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
 	// The replication status of the write at the time of the response. It is unset if the touch was not applied.
 	Report        *WriteReport `protobuf:"bytes,3,opt,name=report,proto3" json:"report,omitempty"`
@@ -1235,7 +1235,7 @@ type UpdateRequest struct {
 	// A list of 1 to 100 changes, which are applied in order. One replica applies them atomically, and they are
 	// replicated together.
 	Changes []*Change `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"`
-	// A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+	// A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
 	// affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
 	// context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
 	Context []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
@@ -1690,7 +1690,7 @@ type UpdateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
 	Value *MergedValue `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+	// A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
 	// removals affect only that state. To read your own update at any consistency level, pass it as
 	// `ReadOptions.min_context`.
 	Context []byte `protobuf:"bytes,2,opt,name=context,proto3" json:"context,omitempty"`
@@ -2672,7 +2672,7 @@ type GetWriteOutcomeResponse struct {
 	Outcome GetWriteOutcomeResponse_Outcome `protobuf:"varint,1,opt,name=outcome,proto3,enum=kindred.v1.GetWriteOutcomeResponse_Outcome" json:"outcome,omitempty"`
 	// The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
 	Dot *Dot `protobuf:"bytes,2,opt,name=dot,proto3" json:"dot,omitempty"`
-	// A context that covers the state of the queried replicas, at most 4 KiB.
+	// A context that covers the state of the queried replicas, at most 64 KiB.
 	Context       []byte `protobuf:"bytes,3,opt,name=context,proto3" json:"context,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

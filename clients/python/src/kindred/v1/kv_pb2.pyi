@@ -101,8 +101,8 @@ class GetResponse(_message.Message):
     """Whether the key has one version, several versions or none."""
     context: _builtins.bytes
     """An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-    as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-    cluster.
+    as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+    this cluster.
     """
     revision: _builtins.int
     """The revision of the key. This field is set only in linearizable buckets. The revision increases with every write,
@@ -158,7 +158,7 @@ class PutRequest(_message.Message):
     OPTIONS_FIELD_NUMBER: _builtins.int
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+    """A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
     context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
     call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
     """
@@ -301,7 +301,7 @@ class PutResponse(_message.Message):
     not met and nothing was written.
     """
     context: _builtins.bytes
-    """A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+    """A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
     this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
     not applied, the context covers the current state.
     """
@@ -377,9 +377,9 @@ class DeleteRequest(_message.Message):
     RETURN_CURRENT_FIELD_NUMBER: _builtins.int
     KEEPS_LATER_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-    context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-    call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+    """A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+    the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+    the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
     """
     blind: _types_pb2.BlindWrite.ValueType
     """How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
@@ -455,7 +455,7 @@ class DeleteResponse(_message.Message):
     applied: _builtins.bool
     """Whether the deletion was applied. See `PutResponse.applied`."""
     context: _builtins.bytes
-    """A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+    """A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
     re-create the key. If the deletion was not applied, the context covers the current state.
     """
     versions_held: _builtins.int
@@ -525,7 +525,7 @@ class TouchRequest(_message.Message):
     never: _builtins.bool
     """Removes the expiration time. If you set this field, it must be true."""
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+    """A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
     context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
     `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
     """
@@ -583,7 +583,7 @@ class TouchResponse(_message.Message):
     written.
     """
     context: _builtins.bytes
-    """A context that covers the current state of the key, at most 4 KiB."""
+    """A context that covers the current state of the key, at most 64 KiB."""
     @_builtins.property
     def report(self) -> _types_pb2.WriteReport:
         """The replication status of the write at the time of the response. It is unset if the touch was not applied."""
@@ -618,7 +618,7 @@ class UpdateRequest(_message.Message):
     TTL_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+    """A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
     affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
     context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
     """
@@ -836,7 +836,7 @@ class UpdateResponse(_message.Message):
     DOT_FIELD_NUMBER: _builtins.int
     WRITER_ID_FIELD_NUMBER: _builtins.int
     context: _builtins.bytes
-    """A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+    """A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
     removals affect only that state. To read your own update at any consistency level, pass it as
     `ReadOptions.min_context`.
     """
@@ -1339,7 +1339,7 @@ class GetWriteOutcomeResponse(_message.Message):
     outcome: Global___GetWriteOutcomeResponse.Outcome.ValueType
     """Whether the write was found."""
     context: _builtins.bytes
-    """A context that covers the state of the queried replicas, at most 4 KiB."""
+    """A context that covers the state of the queried replicas, at most 64 KiB."""
     @_builtins.property
     def dot(self) -> _types_pb2.Dot:
         """The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`."""

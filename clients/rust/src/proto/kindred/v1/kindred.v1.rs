@@ -228,17 +228,22 @@ pub struct WriteOptions {
     /// How durably the replicas must store the write. Default: `Bucket.default_durability`.
     #[prost(enumeration="Durability", tag="4")]
     pub durability: i32,
-    /// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-    /// takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
-    /// as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
-    /// the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
-    /// applied twice.
+    /// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
+    /// can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
+    /// replica recognizes a retry if it received the first attempt, for as long as the written version exists and for a
+    /// short time afterward. A retry that isn't recognized can overwrite a newer value, unless it has a context. If you
+    /// reuse the ID for a different write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty,
+    /// in which case a retried write may be applied twice.
     #[prost(bytes="bytes", tag="5")]
     pub request_id: ::prost::bytes::Bytes,
     /// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-    /// update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
-    /// for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
-    /// fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
+    /// update (see `UpdateRequest.options`) or any write to a linearizable bucket. Default: false.
+    ///
+    /// In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
+    /// second time, however often the key was written in between. If Kindred can't tell whether an earlier attempt was
+    /// applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
+    /// still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
+    /// with a revision condition or a context never overwrites a newer value, no matter when you retry it.
     #[prost(bool, optional, tag="7")]
     pub retry: ::core::option::Option<bool>,
     /// How many replicas must acknowledge the write. The write is always sent to all N replicas. Default:
@@ -1536,8 +1541,8 @@ pub struct GetResponse {
     #[prost(message, repeated, tag="2")]
     pub versions: ::prost::alloc::vec::Vec<Version>,
     /// An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-    /// as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-    /// cluster.
+    /// as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+    /// this cluster.
     #[prost(bytes="bytes", tag="3")]
     pub context: ::prost::bytes::Bytes,
     /// Details of how the read was served.
@@ -1623,7 +1628,7 @@ pub mod put_request {
     /// Which versions the write replaces. Default: a blind write in the bucket's default mode.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Causality {
-        /// A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+        /// A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
         /// context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
         /// call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
         #[prost(bytes, tag="3")]
@@ -1687,7 +1692,7 @@ pub struct PutResponse {
     /// not met and nothing was written.
     #[prost(bool, optional, tag="1")]
     pub applied: ::core::option::Option<bool>,
-    /// A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+    /// A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
     /// this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
     /// not applied, the context covers the current state.
     #[prost(bytes="bytes", tag="2")]
@@ -1746,9 +1751,9 @@ pub mod delete_request {
     /// Which versions to delete. Default: a blind write in the bucket's default mode.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Causality {
-        /// A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-        /// context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-        /// call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+        /// A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+        /// the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+        /// the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
         #[prost(bytes, tag="2")]
         Context(::prost::bytes::Bytes),
         /// How a deletion without a context treats the stored versions. `BLIND_WRITE_OVERWRITE` deletes the versions on the
@@ -1764,7 +1769,7 @@ pub struct DeleteResponse {
     /// Whether the deletion was applied. See `PutResponse.applied`.
     #[prost(bool, optional, tag="1")]
     pub applied: ::core::option::Option<bool>,
-    /// A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+    /// A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
     /// re-create the key. If the deletion was not applied, the context covers the current state.
     #[prost(bytes="bytes", tag="2")]
     pub context: ::prost::bytes::Bytes,
@@ -1794,7 +1799,7 @@ pub struct TouchRequest {
     /// The key to touch. Required.
     #[prost(message, optional, tag="1")]
     pub key: ::core::option::Option<Key>,
-    /// A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+    /// A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
     /// context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
     /// `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
     #[prost(bytes="bytes", tag="5")]
@@ -1833,7 +1838,7 @@ pub struct TouchResponse {
     /// written.
     #[prost(bool, tag="1")]
     pub applied: bool,
-    /// A context that covers the current state of the key, at most 4 KiB.
+    /// A context that covers the current state of the key, at most 64 KiB.
     #[prost(bytes="bytes", tag="2")]
     pub context: ::prost::bytes::Bytes,
     /// The replication status of the write at the time of the response. It is unset if the touch was not applied.
@@ -1852,7 +1857,7 @@ pub struct UpdateRequest {
     /// replicated together.
     #[prost(message, repeated, tag="2")]
     pub changes: ::prost::alloc::vec::Vec<Change>,
-    /// A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+    /// A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
     /// affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
     /// context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
     #[prost(bytes="bytes", tag="3")]
@@ -1962,7 +1967,7 @@ pub struct UpdateResponse {
     /// The new value on the coordinating replica. It is unset if the value is larger than 64 KiB.
     #[prost(message, optional, tag="1")]
     pub value: ::core::option::Option<MergedValue>,
-    /// A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+    /// A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
     /// removals affect only that state. To read your own update at any consistency level, pass it as
     /// `ReadOptions.min_context`.
     #[prost(bytes="bytes", tag="2")]
@@ -2190,7 +2195,7 @@ pub struct GetWriteOutcomeResponse {
     /// The dot of the version that the write created. It is set only if the outcome is `OUTCOME_APPLIED`.
     #[prost(message, optional, tag="2")]
     pub dot: ::core::option::Option<Dot>,
-    /// A context that covers the state of the queried replicas, at most 4 KiB.
+    /// A context that covers the state of the queried replicas, at most 64 KiB.
     #[prost(bytes="bytes", tag="3")]
     pub context: ::prost::bytes::Bytes,
 }

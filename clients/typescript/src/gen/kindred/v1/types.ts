@@ -1024,18 +1024,23 @@ export interface WriteOptions {
   /** How durably the replicas must store the write. Default: `Bucket.default_durability`. */
   durability: Durability;
   /**
-   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write. The write then
-   * takes effect only once, no matter how often you send it or which nodes receive it. Kindred recognizes retries for
-   * as long as the written version exists, and for a short time afterward. If you reuse the ID for a different write,
-   * the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be
-   * applied twice.
+   * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
+   * can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
+   * replica recognizes a retry if it received the first attempt, for as long as the written version exists and for a
+   * short time afterward. A retry that isn't recognized can overwrite a newer value, unless it has a context. If you
+   * reuse the ID for a different write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty,
+   * in which case a retried write may be applied twice.
    */
   requestId: Uint8Array;
   /**
    * Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
-   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Kindred remembers the last 32 requests
-   * for each linearizable key. If a retry arrives so late that Kindred can't distinguish it from a new write, the call
-   * fails with `ABORTED` (`REQUEST_FORGOTTEN`). Default: false.
+   * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Default: false.
+   *
+   * In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
+   * second time, however often the key was written in between. If Kindred can't tell whether an earlier attempt was
+   * applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
+   * still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
+   * with a revision condition or a context never overwrites a newer value, no matter when you retry it.
    */
   retry?: boolean | undefined;
 }

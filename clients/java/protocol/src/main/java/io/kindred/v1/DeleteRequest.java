@@ -136,9 +136,9 @@ private static final long serialVersionUID = 0L;
   public static final int CONTEXT_FIELD_NUMBER = 2;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+   * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+   * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -150,9 +150,9 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+   * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+   * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1051,9 +1051,9 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+     * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+     * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1064,9 +1064,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+     * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+     * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1080,9 +1080,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+     * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+     * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -1098,9 +1098,9 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-     * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-     * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+     * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+     * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+     * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>

@@ -39,9 +39,9 @@ public interface DeleteRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+   * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+   * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -50,9 +50,9 @@ public interface DeleteRequestOrBuilder extends
   boolean hasContext();
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The request deletes exactly the versions that the
-   * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
-   * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
+   * A context from an earlier response for this key, at most 64 KiB. The request deletes exactly the versions that
+   * the context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key,
+   * the call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>

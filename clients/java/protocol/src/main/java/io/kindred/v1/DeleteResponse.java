@@ -85,7 +85,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+   * A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
    * re-create the key. If the deletion was not applied, the context covers the current state.
    * </pre>
    *
@@ -817,7 +817,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+     * A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
      * re-create the key. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
@@ -830,7 +830,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+     * A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
      * re-create the key. If the deletion was not applied, the context covers the current state.
      * </pre>
      *
@@ -847,7 +847,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+     * A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
      * re-create the key. If the deletion was not applied, the context covers the current state.
      * </pre>
      *

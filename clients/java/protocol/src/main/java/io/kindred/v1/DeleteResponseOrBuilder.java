@@ -31,7 +31,7 @@ public interface DeleteResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers this deletion and the versions that it replaced, at most 4 KiB. Pass it to `Put` when you
+   * A context that covers this deletion and the versions that it replaced, at most 64 KiB. Pass it to `Put` when you
    * re-create the key. If the deletion was not applied, the context covers the current state.
    * </pre>
    *

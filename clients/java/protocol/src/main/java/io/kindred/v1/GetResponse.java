@@ -331,8 +331,8 @@ private static final long serialVersionUID = 0L;
   /**
    * <pre>
    * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-   * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-   * cluster.
+   * as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+   * this cluster.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1302,8 +1302,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-     * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-     * cluster.
+     * as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+     * this cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1316,8 +1316,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-     * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-     * cluster.
+     * as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+     * this cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -1334,8 +1334,8 @@ private static final long serialVersionUID = 0L;
     /**
      * <pre>
      * An opaque token that covers all stored versions, including deletions. Pass it to the next write, or to a later read
-     * as `ReadOptions.min_context`. The context is always set and is at most 4 KiB. It is valid only for this key in this
-     * cluster.
+     * as `ReadOptions.min_context`. The context is always set and is at most 64 KiB. It is valid only for this key in
+     * this cluster.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>

@@ -281,7 +281,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers the state of the queried replicas, at most 4 KiB.
+   * A context that covers the state of the queried replicas, at most 64 KiB.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>
@@ -888,7 +888,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers the state of the queried replicas, at most 4 KiB.
+     * A context that covers the state of the queried replicas, at most 64 KiB.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -900,7 +900,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the state of the queried replicas, at most 4 KiB.
+     * A context that covers the state of the queried replicas, at most 64 KiB.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>
@@ -916,7 +916,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the state of the queried replicas, at most 4 KiB.
+     * A context that covers the state of the queried replicas, at most 64 KiB.
      * </pre>
      *
      * <code>bytes context = 3 [json_name = "context"];</code>

@@ -58,7 +58,7 @@ public interface GetWriteOutcomeResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers the state of the queried replicas, at most 4 KiB.
+   * A context that covers the state of the queried replicas, at most 64 KiB.
    * </pre>
    *
    * <code>bytes context = 3 [json_name = "context"];</code>

@@ -218,7 +218,7 @@ private static final long serialVersionUID = 0L;
   public static final int CONTEXT_FIELD_NUMBER = 3;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
    * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
    * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
@@ -232,7 +232,7 @@ private static final long serialVersionUID = 0L;
   }
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
    * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
    * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
@@ -1515,7 +1515,7 @@ private static final long serialVersionUID = 0L;
 
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
      * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
      * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
@@ -1528,7 +1528,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
      * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
      * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
@@ -1544,7 +1544,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
      * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
      * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>
@@ -1562,7 +1562,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+     * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
      * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
      * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
      * </pre>

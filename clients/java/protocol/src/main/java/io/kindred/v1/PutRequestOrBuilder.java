@@ -66,7 +66,7 @@ public interface PutRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
    * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
    * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>
@@ -77,7 +77,7 @@ public interface PutRequestOrBuilder extends
   boolean hasContext();
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The write replaces exactly the versions that the
+   * A context from an earlier response for this key, at most 64 KiB. The write replaces exactly the versions that the
    * context covers. An empty context is treated as unset. If the context is corrupt or belongs to another key, the
    * call fails with `INVALID_ARGUMENT` (`CONTEXT_INVALID`).
    * </pre>

@@ -87,7 +87,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+   * A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
    * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
    * not applied, the context covers the current state.
    * </pre>
@@ -830,7 +830,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+     * A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
      * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
      * not applied, the context covers the current state.
      * </pre>
@@ -844,7 +844,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+     * A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
      * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
      * not applied, the context covers the current state.
      * </pre>
@@ -862,7 +862,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+     * A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
      * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
      * not applied, the context covers the current state.
      * </pre>

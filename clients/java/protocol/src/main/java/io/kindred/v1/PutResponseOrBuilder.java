@@ -33,7 +33,7 @@ public interface PutResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers this write and the versions that it replaced, at most 4 KiB. Pass it with the next write to
+   * A context that covers this write and the versions that it replaced, at most 64 KiB. Pass it with the next write to
    * this key. To read your own write at any consistency level, pass it as `ReadOptions.min_context`. If the write was
    * not applied, the context covers the current state.
    * </pre>

@@ -261,7 +261,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+   * A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
    * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
    * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
    * </pre>
@@ -1410,7 +1410,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+     * A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
      * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
      * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
      * </pre>
@@ -1424,7 +1424,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+     * A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
      * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
      * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
      * </pre>
@@ -1442,7 +1442,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+     * A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
      * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
      * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
      * </pre>

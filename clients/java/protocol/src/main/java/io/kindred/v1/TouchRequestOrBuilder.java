@@ -118,7 +118,7 @@ public interface TouchRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The touch applies only to a version that the
+   * A context from an earlier response for this key, at most 64 KiB. The touch applies only to a version that the
    * context covers. If the key has siblings or has a version that the context doesn't cover, the call fails with
    * `FAILED_PRECONDITION` (`CONFLICT`). Default: empty, in which case the touch applies to whichever version is stored.
    * </pre>

@@ -74,7 +74,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers the current state of the key, at most 4 KiB.
+   * A context that covers the current state of the key, at most 64 KiB.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>
@@ -541,7 +541,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers the current state of the key, at most 4 KiB.
+     * A context that covers the current state of the key, at most 64 KiB.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -553,7 +553,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the current state of the key, at most 4 KiB.
+     * A context that covers the current state of the key, at most 64 KiB.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>
@@ -569,7 +569,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the current state of the key, at most 4 KiB.
+     * A context that covers the current state of the key, at most 64 KiB.
      * </pre>
      *
      * <code>bytes context = 2 [json_name = "context"];</code>

@@ -23,7 +23,7 @@ public interface TouchResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers the current state of the key, at most 4 KiB.
+   * A context that covers the current state of the key, at most 64 KiB.
    * </pre>
    *
    * <code>bytes context = 2 [json_name = "context"];</code>

@@ -163,7 +163,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+   * A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
    * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
    * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    * </pre>
@@ -1256,7 +1256,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+     * A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
      * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
      * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
      * </pre>
@@ -1270,7 +1270,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+     * A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
      * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
      * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
      * </pre>
@@ -1288,7 +1288,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+     * A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
      * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
      * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
      * </pre>

@@ -88,7 +88,7 @@ public interface UpdateRequestOrBuilder extends
 
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. A change that removes data or disables a flag
+   * A context from an earlier response for this key, at most 64 KiB. A change that removes data or disables a flag
    * affects only the updates that the context covers. A counter is not removed if it has changed since you obtained the
    * context. Default: empty, in which case removals affect everything that is stored on a quorum of replicas.
    * </pre>

@@ -97,7 +97,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+   * A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
    * removals affect only that state. To read your own update at any consistency level, pass it as
    * `ReadOptions.min_context`.
    * </pre>
@@ -820,7 +820,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString context_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+     * A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
      * removals affect only that state. To read your own update at any consistency level, pass it as
      * `ReadOptions.min_context`.
      * </pre>
@@ -834,7 +834,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+     * A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
      * removals affect only that state. To read your own update at any consistency level, pass it as
      * `ReadOptions.min_context`.
      * </pre>
@@ -852,7 +852,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+     * A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
      * removals affect only that state. To read your own update at any consistency level, pass it as
      * `ReadOptions.min_context`.
      * </pre>

@@ -39,7 +39,7 @@ public interface UpdateResponseOrBuilder extends
 
   /**
    * <pre>
-   * A context that covers the state of the coordinating replica, at most 4 KiB. Pass it to a later update so that
+   * A context that covers the state of the coordinating replica, at most 64 KiB. Pass it to a later update so that
    * removals affect only that state. To read your own update at any consistency level, pass it as
    * `ReadOptions.min_context`.
    * </pre>
