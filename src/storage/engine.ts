@@ -116,8 +116,6 @@ export interface EngineOptions {
   readonly integrityCheck?: 'full' | 'quick';
   /** If omitted, the engine uses sizes that suit a large machine. */
   readonly memory?: EngineMemory | undefined;
-  /** The number of files that the LSM engine may keep open. The default is 1,000, and the minimum is 74. */
-  readonly openFilesMax?: number | undefined;
   /** Adds jitter so that the replicas of a key don't do heavy work at the same time. If omitted, there is no jitter. */
   readonly random?: Pick<Random, 'fraction'>;
   /** Timers for background maintenance. If omitted, the maintenance happens inline and blocks reads and writes. */

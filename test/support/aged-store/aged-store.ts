@@ -11,14 +11,14 @@ import { ConsistencyLevel, type Key, type Version } from '../../../src/gen/kindr
 import type { NodeDifference, RealNode } from '../clusters/real-cluster.ts';
 import { CrashWorkload } from '../crash-workload.ts';
 
-export const agedStore = {
+export const agedStore: NodeDifference = {
   environment: { NODE_OPTIONS: `--import=${new URL('aged-leveldb.ts', import.meta.url)}` },
   flags: [
     'cluster.partitions=64',
     'storage.record_cache_bytes=0',
     'anti_entropy.rebuild_interval_ms=2000',
   ].flatMap((setting) => ['--set', setting]),
-} satisfies NodeDifference;
+};
 
 /** The keys share a partition, so that reading it takes many pages, as in a large store. */
 const group = Buffer.from('aging');

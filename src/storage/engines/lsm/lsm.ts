@@ -58,10 +58,7 @@ const beyondTables = Uint8Array.of(...sentinelKey, 0xff);
 
 const binary = { keyEncoding: 'view', valueEncoding: 'view' } as const;
 
-type LsmOptions = Pick<
-  EngineOptions,
-  'path' | 'integrityCheck' | 'memory' | 'openFilesMax' | 'random' | 'timers'
->;
+type LsmOptions = Pick<EngineOptions, 'path' | 'integrityCheck' | 'memory' | 'random' | 'timers'>;
 
 /**
  * Verifies and opens the LevelDB database in `path`/lsm, along with its value files. Throws EngineError. A directory that an
@@ -105,7 +102,6 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
       writeBufferSize: Math.round((0.5 + chance) * memory.writeBufferBytes),
       cacheSize: memory.blockCacheBytes,
       maxFileSize: tableFileBytes,
-      maxOpenFiles: options.openFilesMax ?? 1000,
     });
     await level.open().catch((error: Error) => {
       // The library wraps every failure in a "not open" error, which would be reported as a closed store.
