@@ -15,9 +15,9 @@ export function extendHistory(world: World, node: Node, after: LinearizableRecor
   const { record, damage, evicted, gaps } = node.held;
   const change = historyChange(damage > 0 ? 'damaged' : record, after, world.weather.requestsKept);
   if (change.gap !== undefined && world.bug !== 'history-gaps-ignored')
-    world.change(node, { gaps: [...gaps, change.gap] });
+    world.enqueue(node, { gaps: [...gaps, change.gap] });
   if (change.evicted.length > 0 && world.bug !== 'evicted-requests-dropped')
-    world.change(node, { evicted: [...evicted, ...change.evicted] });
+    world.enqueue(node, { evicted: [...evicted, ...change.evicted] });
 }
 
 export function lookUp({ damage, evicted, gaps }: OwnerState, id: Uint8Array): HistoryLookup {

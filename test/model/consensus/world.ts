@@ -244,9 +244,14 @@ export class World {
 
   /** Applies a change in memory immediately, queues it for the disk, and calls `stored` once it is durable. */
   change(node: Node, change: Partial<OwnerState>, stored?: () => void): void {
+    this.enqueue(node, change, stored);
+    if (!this.chance(this.weather.diskLag)) this.flush(node, node.queue.length);
+  }
+
+  /** Like `change`, but never flushes. A flush runs callbacks, which must not interrupt a step that has more changes to queue. */
+  enqueue(node: Node, change: Partial<OwnerState>, stored?: () => void): void {
     Object.assign(node.held, change);
     node.queue.push({ change, stored });
-    if (!this.chance(this.weather.diskLag)) this.flush(node, node.queue.length);
   }
 
   flush(node: Node, count: number): void {
