@@ -985,7 +985,7 @@ export interface ReadOptions {
     { $case: "replicas"; value: number }
     | undefined;
   /**
-   * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+   * A context from an earlier response for this key, at most 64 KiB. The result reflects every write that the context
    * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
    * The server queries additional replicas until it finds those writes, first in its own region and then in the others.
    * If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older

@@ -175,7 +175,7 @@ private static final long serialVersionUID = 0L;
   private com.google.protobuf.ByteString minContext_ = com.google.protobuf.ByteString.EMPTY;
   /**
    * <pre>
-   * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+   * A context from an earlier response for this key, at most 64 KiB. The result reflects every write that the context
    * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
    * The server queries additional replicas until it finds those writes, first in its own region and then in the others.
    * If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
@@ -968,7 +968,7 @@ private static final long serialVersionUID = 0L;
     private com.google.protobuf.ByteString minContext_ = com.google.protobuf.ByteString.EMPTY;
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+     * A context from an earlier response for this key, at most 64 KiB. The result reflects every write that the context
      * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
      * The server queries additional replicas until it finds those writes, first in its own region and then in the others.
      * If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
@@ -984,7 +984,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+     * A context from an earlier response for this key, at most 64 KiB. The result reflects every write that the context
      * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
      * The server queries additional replicas until it finds those writes, first in its own region and then in the others.
      * If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
@@ -1004,7 +1004,7 @@ private static final long serialVersionUID = 0L;
     }
     /**
      * <pre>
-     * A context from an earlier response for this key, at most 4 KiB. The result reflects every write that the context
+     * A context from an earlier response for this key, at most 64 KiB. The result reflects every write that the context
      * covers. This gives you read-your-writes and monotonic reads at any consistency level, without relying on clocks.
      * The server queries additional replicas until it finds those writes, first in its own region and then in the others.
      * If it can't find them, the call fails with `UNAVAILABLE` (`CONTEXT_NOT_REACHED`) instead of returning an older
