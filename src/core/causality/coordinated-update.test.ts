@@ -326,7 +326,7 @@ test('a record can be collected once its value is deleted or has expired', () =>
     deadSinceMicros: 5_000,
     writtenAtMicros: now + 2,
     expiresAtMicros: 5_000,
-    ttlMicros: 5_000 - (now + 1),
+    ttlMicros: 5_000 - (now + 2),
   });
   a.write(undefined, overwrite);
   expect(death()).toEqual({

@@ -182,7 +182,14 @@ test.each<[string, Holding, Holding, count: number, expiresAt: number]>([
   ['first updates by two releases both count', made(1, ahead, 60), made(2, 11, 61, ahead + 1), 3, 61],
   ['an expired key is recreated', made(1, 10, 60, ahead + 1), made(2, 100, 160, ahead), 2, 160],
   ['a deleted key is recreated', deletedAhead(made(1, 10, 120)), made(2, 100, 160, ahead - 1), 2, 160],
-  ['a key that release 0.3.0 touched is recreated', touchedAhead(made(1, 10, 60)), made(2, 100, 160), 2, 160],
+  [
+    'a touched and deleted key is recreated',
+    deletedAhead(touchedAhead(made(1, 10, 60))),
+    made(2, 100, 160, ahead + 2),
+    2,
+    160,
+  ],
+  ['a touched key is recreated', touchedAhead(made(1, 10, 60)), made(2, 100, 160), 2, 160],
 ])('while the hybrid clock is ahead, %s', (_name, one, other, count, expiresAt) => {
   const both = merged(one, other);
   expect([shown(both.state)[0], both.state.expiry.expiresAt]).toEqual([` count ${count}`, expiresAt]);
@@ -196,17 +203,52 @@ test('a touch overrides the expiry that it has seen, even if the wall clock has 
   expect(merged(before, { clock: [dotAt(11)], state }).state.expiry.expiresAt).toBe(50);
 });
 
+test.each<[string, earlier: Holding, stale: Holding | undefined]>([
+  ['a touch by a faster clock', touched(made(1, 10, 60), 1, 30, 70, 30), made(1, 10, 60)],
+  ['a touch by release 0.3.0', touchedAhead(made(1, 10, 60)), made(1, 10, 60)],
+  ['the creation of the key by a faster clock', made(1, 30, 60), undefined],
+])('a later touch wins on a replica that missed %s', (_name, earlier, stale) => {
+  const later = touched(stale, 2, 20, 500, ahead + 1);
+  expect(merged(earlier, later).state.expiry.expiresAt).toBe(500);
+  expect(merged(later, earlier)).toEqual(merged(earlier, later));
+});
+
+test('a recreated key survives an old touch from a third replica while the hybrid clock is ahead', () => {
+  const old = made(1, 10, 60);
+  const { state } = merged(merged(old, made(2, 100, 160, ahead + 1)), touchedAhead(old));
+  expect([shown(state)[0], state.expiry.expiresAt]).toEqual([' count 2', 160]);
+});
+
+/** Touches the key on a replica whose wall clock shows `at`. */
+function touched(
+  held: Holding | undefined,
+  replica: number,
+  at: number,
+  expiresAt: number,
+  writtenAt: number,
+): Holding {
+  const dot = dotAt(2, replica);
+  const update = { changes: [], expiresAt, setsExpiry: true, requestId: undefined, fingerprint: 0 };
+  const state = updateState(held?.state, update, { dot, writtenAt, hasSeen: () => true }, at);
+  return { clock: joinClocks(held?.clock ?? [], [dot]), state };
+}
+
 /** Creates the key on a replica whose wall clock shows `at`. */
 function made(replica: number, at: number, expiresAt: number | undefined, writtenAt = at): Holding {
   const dot = dotAt(1, replica);
-  const update = { expiresAt, setsExpiry: false, requestId: undefined, fingerprint: 0 };
+  const update = {
+    expiresAt,
+    setsExpiry: false,
+    requestId: new Uint8Array(16).fill(replica),
+    fingerprint: 0,
+  };
   const changes = [change('', 'count', BigInt(replica)), change('', 'flag', true)];
   const write = { dot, writtenAt, hasSeen: () => true };
   return { clock: [dot], state: updateState(undefined, { ...update, changes }, write, at) };
 }
 
 function deletedAhead({ clock, state }: Holding): Holding {
-  return { clock, state: deleteState(state, () => true, ahead) };
+  return { clock, state: deleteState(state, () => true, ahead + 1) };
 }
 
 function touchedAhead({ clock, state }: Holding): Holding {

@@ -31,8 +31,8 @@ import type { StateReader, StateWriter } from './state-codec.ts';
 export interface StateExpiry {
   readonly isFirst: boolean;
   /**
-   * When the expiry was set. This is a wall-clock time, because it is compared with `expiresAt`, but it is always later than that of
-   * the expiry that it replaced. Releases up to 0.3.0 used the hybrid clock.
+   * When the expiry was set. A first expiry uses the wall clock, because merges compare it with another state's `expiresAt`. Any
+   * other expiry uses the hybrid clock, so that clock skew can't reorder touches. Releases up to 0.3.0 used the hybrid clock for both.
    */
   readonly setAt: number;
   /** Microseconds since 1970, or `undefined` if the state never expires. */
@@ -104,15 +104,13 @@ export function updateState(
   // An update to an expired value starts from an empty state. A touch (an update without changes) is the exception: the value was
   // still live when the caller read it a moment ago, so the touch must preserve the fields.
   const start = lives || changes.length === 0 ? before.fields : clearFields(before.fields, [], () => true);
-  const setAt = state === undefined ? nowMicros : Math.max(nowMicros, state.expiry.setAt + 1);
+  const isFirst = state === undefined && !setsExpiry;
+  const setAt = isFirst ? nowMicros : Math.max(writtenAt, (state?.expiry.setAt ?? -1) + 1);
   const known = requestId && new KnownUpdate(dot, dot.counter, writtenAt, fingerprint, requestId);
   return {
     fields: changes.reduce((fields, change) => changeFields(fields, change, write), start),
     changedAt: writtenAt,
-    expiry:
-      lives && !setsExpiry
-        ? before.expiry
-        : { isFirst: state === undefined && !setsExpiry, setAt, expiresAt },
+    expiry: lives && !setsExpiry ? before.expiry : { isFirst, setAt, expiresAt },
     updates: known === undefined ? before.updates : withLatest(before.updates, known),
   };
 }
@@ -213,12 +211,13 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
  */
 function hasEndedBefore(
   { fields, expiry }: TypedState,
-  { expiry: next }: TypedState,
+  recreated: TypedState,
   clock: VectorClock,
   nextClock: VectorClock,
 ): boolean {
+  const next = recreated.expiry;
   if (!next.isFirst || next.expiresAt === expiry.expiresAt) return false;
-  const isSetLater = next.setAt > expiry.setAt;
+  const isSetLater = (expiry.isFirst ? next.setAt : createdAt(recreated)) > expiry.setAt;
   // A deletion has only a hybrid timestamp, which can't be compared with `setAt`, so check what the deleted state has seen.
   if (!fields.some(exists)) return isSetLater && !descends(clock, nextClock);
   if (expiry.expiresAt === undefined || expiry.expiresAt > next.setAt) return false;
@@ -227,14 +226,22 @@ function hasEndedBefore(
 }
 
 /**
+ * Returns the hybrid time at which a state with a first expiry was created, for comparison with touches. If the state doesn't
+ * remember its first update, the wall-clock time serves as a lower bound.
+ */
+function createdAt({ expiry, updates: [oldest] }: TypedState): number {
+  return oldest?.counter === 1 ? Math.max(expiry.setAt, oldest.writtenAt) : expiry.setAt;
+}
+
+/**
  * Clears the old `state` of a key that another replica has recreated, and applies the recreated key's expiry. `known` is the vector
  * clock of the replica that recreated the key.
  */
-function endedBefore(state: TypedState, { expiry }: TypedState, known: VectorClock): TypedState {
-  const { expiresAt } = expiry;
-  const setAt = Math.max(expiry.setAt, state.expiry.setAt + 1);
+function endedBefore(state: TypedState, recreated: TypedState, known: VectorClock): TypedState {
+  const { expiresAt } = recreated.expiry;
+  const setAt = Math.max(createdAt(recreated), state.expiry.setAt + 1);
   // A key can't expire before it is created, so this `setAt` came from a hybrid clock that was ahead. The old state may be live.
-  if (expiresAt !== undefined && expiresAt <= expiry.setAt && state.fields.some(exists)) {
+  if (expiresAt !== undefined && expiresAt <= recreated.expiry.setAt && state.fields.some(exists)) {
     const later = Math.max(expiresAt, state.expiry.expiresAt ?? 0);
     return { ...state, expiry: { isFirst: false, setAt, expiresAt: later } };
   }
