@@ -22,17 +22,25 @@ const formula = /(?:[^\S\t\r\n]|["\0])*[=+\-@＝＋－＠]|^[\t\r]/.source;
 const formulaStart = new RegExp(`${cellStart}(?:${formula})`);
 const escapePositions = new RegExp(`${cellStart}(?='|${formula})`, 'g');
 const escapes = new RegExp(`${cellStart}'`, 'g');
-const negativeNumber = /^-\d+(\.\d+)?$/;
+const negativeNumber = /^-\d+(\.\d+)?(e[+-]?\d+)?$/i;
+/** Matches words, numbers and JSON objects, which can't continue a formula. */
+const inertText = /^(?:[\p{L}\p{N} ._]*$|\{")/u;
 
 /** Returns the cells of an escaped row, or undefined if the row can be written as it is. */
 export function escapedRow(key: string, value: string): readonly string[] | undefined {
-  // A negative key is not exempt, because `-1,2+A1` is one formula in locales that use a decimal comma.
-  const hasFormula = formulaStart.test(key) || (formulaStart.test(value) && !negativeNumber.test(value));
+  const isValueNumber = negativeNumber.test(value);
+  // The value matters for a negative key, because `-1,2+SUM(A1)` is one formula in locales that use a decimal comma.
+  const isKeyNumber = negativeNumber.test(key) && (isValueNumber || inertText.test(value));
+  const hasFormula = (!isKeyNumber && formulaStart.test(key)) || (!isValueNumber && formulaStart.test(value));
   // Without the marker, an import would take these for an empty row and a repeated header.
   const isAmbiguous =
     (key.trim() === '' && value.trim() === '') || (/^\ufeff?key$/.test(key) && /^\ufeff?value$/.test(value));
   if (!hasFormula && !isAmbiguous) return undefined;
-  return [key.replace(escapePositions, "'"), value.replace(escapePositions, "'"), ESCAPE_MARKER];
+  return [
+    key.replace(escapePositions, "'"),
+    isValueNumber ? value : value.replace(escapePositions, "'"),
+    ESCAPE_MARKER,
+  ];
 }
 
 /** Returns the original text of a cell in a row that has the marker. */

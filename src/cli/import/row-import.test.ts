@@ -238,9 +238,9 @@ test.each([
 });
 
 test('a row is rejected if it would have another key as the first row of a file', async () => {
-  expect(await read('[{"id":1},{"id":2,"key":"C major"}]')).toMatchObject({
+  expect(await read('[{"id":1},{"id":2,"key":"C major"},{"_id":3}]')).toMatchObject({
     entries: ['1={"id":1}'],
-    bad: [expect.stringContaining('--key-field')],
+    bad: [expect.stringContaining('--key-field id'), expect.stringContaining('"id" is missing')],
   });
 });
 
@@ -292,4 +292,17 @@ test('a CSV export escapes base64 too, and leaves harmless rows unchanged', asyn
   expect(text).toBe("keyBase64,valueBase64\nYQ==,'+A==,kindred:escaped\n");
   expect((await read(text)).entries).toEqual(['a=0xf8']);
   expect(exportedCsv([["'a", '-1.5']])).toBe("key,value\n'a,-1.5\n");
+});
+
+test.each([
+  ['a', '-1.5e-7', 'a,-1.5e-7'],
+  ['-100', 'Ann Lee', '-100,Ann Lee'],
+  ['-100', '-2', '-100,-2'],
+  ['-100', '{"a":1}', '-100,"{""a"":1}"'],
+  ['@ann', '-2', "'@ann,-2,kindred:escaped"],
+  ['-1', '2+SUM(A1)', "'-1,2+SUM(A1),kindred:escaped"],
+])('a CSV export writes the key %s and the value %s as %s', async (key, value, line) => {
+  const text = exportedCsv([[key, value]]);
+  expect(text).toBe(`key,value\n${line}\n`);
+  expect((await read(text)).entries).toEqual([`${key}=${value}`]);
 });

@@ -87,9 +87,9 @@ export class RowMapper {
     if (found === expected) return this.#latest.entryOf(row);
     // Keys that come from different fields could overwrite each other.
     const problem =
-      found === undefined
+      found === undefined || findName(names, expected ?? found) === undefined
         ? `the field "${expected}" is missing`
-        : `the key would be "${found}", but it is "${expected}" in the first row. Choose the key with --key-field NAME`;
+        : `the key would be "${found}", but it is "${expected}" in the first row. To use that field in every row, add --key-field ${expected}`;
     return { line: row.line, problem };
   }
 }
