@@ -19,6 +19,7 @@ import {
   type OperationTable,
 } from './operation.ts';
 import { forTransfer, transferId } from './stored-limits.ts';
+import { transferGet } from './transfer-get.ts';
 
 type ForwardedOperation = NonNullable<Operation['op']>;
 export type ForwardedName = ForwardedOperation['$case'];
@@ -39,9 +40,11 @@ export class ForwardedOperations {
       const status = this.refuse('Pipeline', { kind: 'read', hasRequestId: false, isRetry: false }, failure);
       return { id, status, result: undefined };
     }
+    const isTransfer = id === transferId && how.caller.kind === 'node';
+    const chosen = isTransfer && op.$case === 'get' ? transferGet : this.#operations[op.$case];
     // The compiler can't tell that the operation matches the request type.
-    const operation = this.#operations[op.$case] as ClientOperation<ForwardedName>;
-    const node = id === transferId && how.caller.kind === 'node' ? forTransfer(this.#node) : this.#node;
+    const operation = chosen as ClientOperation<ForwardedName>;
+    const node = isTransfer ? forTransfer(this.#node) : this.#node;
     const run = new OperationRun(operation, op.value, how, node);
     try {
       run.checkRights();

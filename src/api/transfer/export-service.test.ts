@@ -1,14 +1,17 @@
-import { expect, test } from 'vitest';
+import { expect, onTestFinished, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import { clientsOf, startClientPort } from '../../../test/support/grpc/client-port.ts';
 import { requestLimits } from '../../../test/support/grpc/request-limits.ts';
+import { holdingOwners, leadingNode, putOperation } from '../../../test/support/services/leading-node.ts';
 import { memoryScans } from '../../../test/support/services/memory-scans.ts';
 import type { CallerRights } from '../../core/access/caller-rights.ts';
+import { removalsOf } from '../../core/export/removed-members.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { ExportRequest, type ExportResponse } from '../../gen/kindred/v1/export.ts';
 import type { StreamingCall } from '../../grpc-server/service.ts';
 import type { ScanningNode } from '../scan/scan-stream.ts';
 import { exportRecords, exportService } from './export-service.ts';
+import { recordOfExport } from './exported-record.ts';
 
 type Dependencies = Parameters<typeof exportService>[0];
 type Options = Parameters<typeof exportService>[1];
@@ -91,4 +94,39 @@ test('an import buffers no pieces for a caller that may not import', async () =>
   await expect(exports.import(requests())[Symbol.asyncIterator]().next()).rejects.toMatchObject({ code: 7 });
   channel.close();
   await port.stop();
+});
+
+test('an export gets the removed members of a once-set from a leader on another node', async () => {
+  const leader = await startClientPort({
+    buckets: [{ ...putOperation.bucket, name: 'exact' }],
+    keyOperations: leadingNode({ others: holdingOwners(), deliver: setImmediate }).coordinator,
+  });
+  const { channel, keyValue } = clientsOf(leader.address);
+  onTestFinished(async () => {
+    channel.close();
+    await leader.stop();
+  });
+  await keyValue.update({
+    key: { bucket: 'exact', key: Buffer.from('a') },
+    changes: [{ change: { $case: 'onceSet', value: { remove: [Uint8Array.of(7)] } } }],
+  });
+  const node: ScanningNode = {
+    ...leader.keyValue.node,
+    scans: memoryScans({ records: new Map([['exact\0a', { clock: [], versions: [] }]]) }),
+    keyOperations: {
+      execute: async (operation) => ({
+        kind: 'forwarded',
+        result: await leader.keyValue.executeOperation(operation.encodeForwarded(), 5_000, 1),
+      }),
+    },
+  };
+  const sent: ExportResponse[] = [];
+  const call = {
+    send: (message: ExportResponse) => void sent.push(message),
+  } as unknown as StreamingCall<ExportResponse>;
+  await exportRecords(ExportRequest.create({ range: { bucket: 'exact' } }), call, node);
+  const fields = sent
+    .flatMap(({ records }) => records)
+    .flatMap((record) => recordOfExport(record).state?.fields ?? []);
+  expect(removalsOf(fields).flatMap(({ change }) => change.remove)).toEqual([Uint8Array.of(7)]);
 });

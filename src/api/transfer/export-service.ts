@@ -15,11 +15,11 @@ import {
 import type { DeadlineOptions } from '../../grpc-server/deadline.ts';
 import { encodeMessage } from '../../grpc-server/encode-message.ts';
 import { type Service, type StreamingCall, service } from '../../grpc-server/service.ts';
-import { get } from '../key-value/get.ts';
 import { mergedVersion } from '../key-value/merged-value.ts';
 import { execute, fromThisNode, type OperationDependencies } from '../key-value/operation.ts';
 import { versionMessage } from '../key-value/read-response.ts';
 import { forTransfer } from '../key-value/stored-limits.ts';
+import { appendedFields, transferGet } from '../key-value/transfer-get.ts';
 import { namedRange } from '../scan/named-range.ts';
 import { type ScanningNode, type ScanStreamOptions, serveScan } from '../scan/scan-stream.ts';
 import { exportedRecord, exportedValue } from './exported-record.ts';
@@ -119,7 +119,7 @@ function heldRecord(
   // The replica that listed the key has already checked that the value has not expired.
   const shown = versions.map((version) => versionMessage(version, 0, false));
   if (state !== undefined) shown.push(mergedVersion(state, false));
-  return exportedValue(recordKey, { versions: shown, revision: agreed.revision });
+  return exportedValue(recordKey, { versions: shown, revision: agreed.revision }, state?.fields);
 }
 
 /** Reads and exports a key that its replicas disagree on. */
@@ -136,5 +136,6 @@ async function readRecord(
     return record && exportedRecord(recordKey, record);
   }
   const request = { key: splitRecordKey(recordKey), options: undefined };
-  return exportedValue(recordKey, await execute(get, request, fromThisNode(deadlineMs), forTransfer(node)));
+  const response = await execute(transferGet, request, fromThisNode(deadlineMs), forTransfer(node));
+  return exportedValue(recordKey, response, appendedFields(response));
 }

@@ -6,6 +6,7 @@ import { covers, type Dot, emptyClock, type VectorClock } from '../../core/causa
 import { withoutClosed } from '../../core/causality/closed-epochs.ts';
 import { type Version, type VersionedRecord, withState } from '../../core/causality/record.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
+import type { Change, Fields } from '../../core/crdt/fields.ts';
 import { StateReader, StateWriter } from '../../core/crdt/state-codec.ts';
 import {
   decodeState,
@@ -15,6 +16,7 @@ import {
   updateState,
 } from '../../core/crdt/typed-state.ts';
 import { recordProblem } from '../../core/export/record-problem.ts';
+import { changesToRebuild, removalsOf } from '../../core/export/removed-members.ts';
 import { replicaId } from '../../core/identity.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { dotOfRevision } from '../../core/linearizable/linearizable-record.ts';
@@ -66,14 +68,20 @@ function exportedState(state: TypedState, clock: VectorClock): ExportedVersion {
 
 /**
  * Exports a linearizable key, or returns `undefined` if it has no value. Linearizable keys have no mergeable history, so the
- * exported record has a single version: the current value, identified by its revision.
+ * exported record has a single version: the current value, identified by its revision. If the key's `fields` have removed once-set
+ * members, the version also has a `merge_state` that includes them.
  */
 export function exportedValue(
   recordKey: Uint8Array,
   { versions: [shown], revision }: Pick<GetResponse, 'versions' | 'revision'>,
+  fields: Fields = [],
 ): ExportedRecord | undefined {
   const dot = dotOfRevision(revision ?? 0);
   if (shown === undefined || dot === undefined) return undefined;
+  if (removalsOf(fields).length > 0) {
+    const state = stateOfChanges(changesToRebuild(fields), dot, shown, 'version');
+    return exportedRecord(recordKey, { clock: [dot], versions: [], state });
+  }
   const version = { ...withAllFields(shown), dot, clock: { entries: [] } };
   const versions = [{ version, requestId: noBytes, mergeState: noBytes }];
   return { key: splitRecordKey(recordKey), clock: { entries: [dot] }, versions };
@@ -137,27 +145,33 @@ function stateOf(
 }
 
 /** Builds CRDT state from a value without a `merge_state`, as if a single writer had created all of it. */
-function stateOfValue(
-  { body, dot, writtenAt, expireTime }: WireVersion,
-  clock: VectorClock,
-  field: string,
-): TypedState {
+function stateOfValue({ body, dot, ...times }: WireVersion, clock: VectorClock, field: string): TypedState {
   if (body?.$case !== 'merged' || dot === undefined || !covers(clock, dotOf(dot)))
     throw invalid(
       `${field}.dot`,
       'is required when merge_state is empty, and must be covered by the clock of the record',
     );
+  const changes = changesTo(withOwnFields(body.value)).flatMap((change) =>
+    changesOf([change], storedLimits, storedLimits),
+  );
+  return stateOfChanges(changes, dotOf(dot), times, field);
+}
+
+function stateOfChanges(
+  changes: readonly Change[],
+  dot: Dot,
+  { writtenAt, expireTime }: Pick<WireVersion, 'writtenAt' | 'expireTime'>,
+  field: string,
+): TypedState {
   const writtenMicros = writtenAt === undefined ? 0 : microsOfTimestamp(writtenAt, `${field}.written_at`);
   const update: Update = {
-    changes: changesTo(withOwnFields(body.value)).flatMap((change) =>
-      changesOf([change], storedLimits, storedLimits),
-    ),
+    changes,
     expiresAt: expireTime === undefined ? undefined : microsOfTimestamp(expireTime, `${field}.expire_time`),
     setsExpiry: true,
     requestId: undefined,
     fingerprint: 0,
   };
-  const write = { dot: dotOf(dot), writtenAt: writtenMicros, hasSeen: () => true };
+  const write = { dot, writtenAt: writtenMicros, hasSeen: () => true };
   return updateState(undefined, update, write, writtenMicros);
 }
 

@@ -6,6 +6,7 @@
 import { equalBytes } from '../../core/bytes.ts';
 import { distinctVersions, hasLiveState, isLive, type VersionedRecord } from '../../core/causality/record.ts';
 import { invalid } from '../../core/coordinator/failure.ts';
+import { removalsOf } from '../../core/export/removed-members.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { splitRecordKey } from '../../core/layout/record-key.ts';
 import { type Change, PutRequest, UpdateRequest } from '../../gen/kindred/v1/kv.ts';
@@ -51,7 +52,13 @@ export async function importLinearizable(asked: LinearizableImport): Promise<Lin
   const changes = value === undefined ? [] : changesTo(value);
   // The value is deleted or expired.
   if (state === undefined || value === undefined || changes.length === 0) return 'contained';
-  return await updateValue(asked, value, changes, state.expiry.expiresAt, nowMicros);
+  const removals = removalsOf(state.fields).map(
+    ({ path, change }): Change => ({
+      path: path.map((name) => new TextDecoder().decode(name)),
+      change: { $case: 'onceSet', value: { add: [], remove: [...change.remove] } },
+    }),
+  );
+  return await updateValue(asked, value, [...changes, ...removals], state.expiry.expiresAt, nowMicros);
 }
 
 async function putValue(

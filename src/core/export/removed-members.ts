@@ -1,0 +1,24 @@
+/** A removed member of a once-set must never come back. A value doesn't show those members, so an export needs the fields. */
+
+import { type Change, exists, type Fields, valuesOf } from '../crdt/fields.ts';
+import type { TwoPhaseSet } from '../crdt/two-phase-set.ts';
+
+type Removal = Extract<Change, { readonly type: 'onceSet' }>;
+
+/** Returns one change for each once-set that has removed members. */
+export function removalsOf(fields: Fields): readonly Removal[] {
+  return fields.filter(exists).flatMap(({ path, type, state }) => {
+    if (type !== 'onceSet') return [];
+    const remove = (state as TwoPhaseSet).removed.map(({ bytes }) => bytes);
+    return remove.length === 0 ? [] : [{ path, type, change: { add: [], remove } }];
+  });
+}
+
+/** Returns the changes that give an empty key the same value and the same removed members. */
+export function changesToRebuild(fields: Fields): readonly Change[] {
+  const additions = valuesOf(fields).map(({ path, type, value }) => {
+    const change = type === 'set' || type === 'onceSet' ? { add: value, remove: [] } : value;
+    return { path, type, change } as Change;
+  });
+  return [...additions, ...removalsOf(fields)];
+}
