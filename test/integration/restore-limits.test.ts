@@ -1,4 +1,4 @@
-/** A backup restores in full, although its data exceeds the limits and quotas that apply to clients. */
+/** A backup restores in full, including data that clients can't see or that exceeds their limits and quotas. */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -106,4 +106,35 @@ test('a record of 18 MB restores into a bucket with one replica', { tags: 'slow'
     await from.clients.keyValue.put({ key, value: { data: Buffer.alloc(1e6, n) }, causality: addSibling });
   await run(to, 'restore', await backUp(from));
   expect((await to.clients.keyValue.get({ key, options: { omitData: true } })).versions).toHaveLength(18);
+});
+
+test('removed members of a linearizable once-set stay removed', async () => {
+  const buckets = [{ name: 'default' }, { name: 'exact', conflict_policy: 'linearizable' }];
+  const [from, to] = [await start(1, { buckets }), await start(1, {})];
+  const [used, unused] = [Buffer.from('used'), Buffer.from('unused')];
+  const vouchers = (add: Buffer[], remove: Buffer[]): Change => ({
+    path: ['vouchers'],
+    change: { $case: 'onceSet', value: { add, remove } },
+  });
+  const count: Change = { path: [], change: { $case: 'count', value: '-7' } };
+  const key = { bucket: 'exact', key: Buffer.from('a') };
+  await from.clients.keyValue.update({ key, changes: [vouchers([used, unused], [used]), count] });
+  const directory = await backUp(from);
+  await run(to, 'restore', directory);
+  expect(await run(to, 'restore', directory)).toContain('exact: 1 record, 1 already present');
+  const { value } = await to.clients.keyValue.update({ key, changes: [vouchers([used], [])] });
+  expect([value?.count, value?.fields['vouchers']?.onceSet?.members.map(String)]).toEqual(['-7', ['unused']]);
+});
+
+test('the advice for a default bucket with another policy works in a smaller cluster', async () => {
+  const from = await start(2, { buckets: [{ name: 'default', conflict_policy: 'linearizable' }] });
+  await run(from, 'put', 'a', '1');
+  const directory = await backUp(from);
+  const { err } = await runCommandLine((await start(1, {})).address, ['restore', directory]);
+  const to = await start(1, JSON.parse(`{${/"buckets": \[.*\]/.exec(err)?.[0]}}`));
+  expect(await runCommandLine(to.address, ['restore', directory])).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('exact counters'),
+  });
+  expect(await run(to, 'get', 'a')).toBe('1');
 });

@@ -142,6 +142,10 @@ async function prepare(
     note(
       'this node runs release 0.2.0, so revisions and fencing tokens may repeat. Upgrade it, and restore again before clients connect',
     );
+  if (linearizable !== undefined)
+    note(
+      'restored exact counters keep their values, but not their writers. Client libraries register again automatically, and other clients must do so when they get WRITER_EXPIRED',
+    );
   const isOld = Date.now() - Date.parse(manifest.begun) > dayMs;
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);
@@ -196,7 +200,7 @@ function rejectOtherPolicy(
   if (!exists || policy === undefined) return;
   throw new UsageError(
     `bucket ${name} already exists, but its conflict_policy is not ${policy} as in the backup. Nothing was restored. Your options are:
-  for a new cluster: restart its nodes with empty data directories, after copying "cluster" and "buckets" from ${directory}/backup.json to their configuration files
+  for a new cluster: restart its nodes with empty data directories, after setting "buckets": [{"name": "${name}", "conflict_policy": "${policy}"}] in their configuration files
   to restore it under another name: ${restoreCommand(directory, flags, name, `${name}-old`)}
   to merge it anyway: ${restoreCommand(directory, flags, name, name)}`,
   );
