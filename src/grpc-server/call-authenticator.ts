@@ -6,20 +6,24 @@
 import type { Socket } from 'node:net';
 import type { StatusObject } from '@grpc/grpc-js';
 import { MemoryShare } from '../core/admission/memory-share.ts';
+import type { Failure } from '../core/coordinator/failure.ts';
 import { type Slot, slotOf } from '../env/connection-slots.ts';
-import { errorCodes } from '../http2/frame.ts';
+import { errorCodes, initialWindow } from '../http2/frame.ts';
+import { failCallSpan, startCallSpan } from './call-span.ts';
 import { type CallCredentials, rightsOf } from './caller-access.ts';
 import type { HandlerParts } from './handlers/handler-parts.ts';
+import type { CallHeaders } from './incoming-call.ts';
 import type { Route } from './routes.ts';
+import { pushbackTrailer } from './status.ts';
 
 /** A gRPC call whose request the transport has not started to read. */
-export interface UnreadCall extends CallCredentials {
+export interface UnreadCall extends CallHeaders {
   readonly path: string;
-  readonly isRetry: boolean;
   readonly isCompressed: boolean;
-  readonly headerBytes: number;
   readonly stream: { readonly closed: boolean; close(code: number): void };
   serve(meter?: CallMeter): void;
+  /** Reads the request instead of serving it. Reports undefined if it is incomplete or exceeds the initial flow control window. */
+  peek(done: (request: Buffer | undefined) => void): void;
   fail(status: StatusObject): void;
 }
 
@@ -38,12 +42,13 @@ const duplexBytes = 1024 * 1024;
 /** The limit on calls that wait for a JWT to be verified. Each one can buffer its initial flow control window. */
 const waitingMax = 1_024;
 
-type Parts = Pick<HandlerParts, 'access' | 'failures' | 'admission'>;
+type Parts = Pick<HandlerParts, 'access' | 'failures' | 'admission' | 'rules' | 'tracer' | 'clock'>;
 
 export class CallAuthenticator {
   readonly #parts: Parts;
   readonly #routes: ReadonlyMap<string, Route>;
-  readonly #memory: MemoryShare<UnreadCall>;
+  /** Each holder is the function that evicts its call. */
+  readonly #memory: MemoryShare<() => void>;
   /** The calls that wait for a JWT to be verified, oldest first. */
   readonly #waiting = new Map<UnreadCall, Promise<void>>();
   readonly #verifications = new WeakSet<Promise<void>>();
@@ -67,11 +72,28 @@ export class CallAuthenticator {
   }
 
   /** Returns the status of a call that needs credentials and has no valid ones. */
-  rejection(path: string, call: CallCredentials, isRetry: boolean): StatusObject | undefined {
-    const method = this.#routes.get(path)?.method;
-    if (method === undefined || method.permission === 'none') return undefined;
-    const failure = rightsOf(this.#parts.access, call)?.objection();
-    return failure && this.#parts.failures.rejectCaller(method, failure, isRetry);
+  rejection(path: string, call: CallHeaders): StatusObject | undefined {
+    const route = this.#routes.get(path);
+    const failure = route && this.#failureOf(route, call);
+    return route && failure && this.#report(route, failure, call);
+  }
+
+  #failureOf({ method }: Route, call: CallHeaders): Failure | undefined {
+    if (method.permission === 'none' || this.isAuthenticated(call)) return undefined;
+    return this.#parts.rules.refusal(method, call, rightsOf(this.#parts.access, call));
+  }
+
+  /** Counts and traces a rejected call as its handler would have, and returns its status. */
+  #report({ method, type }: Route, failure: Failure, call: CallHeaders, request?: Buffer): StatusObject {
+    const { failures, tracer, clock } = this.#parts;
+    const status = failures.refuse(method, failure, call, request);
+    if (type === 'bidi') return status;
+    // An unread write may have a request ID. Allowing a retry is safe, because nodes reject automatic retries that have none.
+    if (request === undefined && failure.kind === 'overloaded')
+      status.metadata.set(pushbackTrailer, String(failure.retryAfterMs));
+    if (!method.alwaysOn)
+      failCallSpan(startCallSpan(tracer, method.fullName, call, clock.monotonicMs()), status);
+    return status;
   }
 
   /** Serves or rejects a call for which `authenticate` returned false. If the call has a new JWT, verifies that first. */
@@ -104,27 +126,50 @@ export class CallAuthenticator {
       call.serve();
       return;
     }
-    const rejection = this.rejection(call.path, call, call.isRetry);
-    if (rejection === undefined) this.#serveMetered(call);
-    else call.fail(rejection);
+    const route = this.#routes.get(call.path);
+    const failure = route && this.#failureOf(route, call);
+    if (route === undefined || failure === undefined) this.#serveMetered(call);
+    else this.#reject(route, failure, call);
+  }
+
+  /** Rejects a call at once, unless the retry advice depends on whether its request has an ID. */
+  #reject(route: Route, failure: Failure, call: UnreadCall): void {
+    let isRejected = false;
+    const reject = (request?: Buffer): void => {
+      if (isRejected) return;
+      isRejected = true;
+      this.#memory.release(reject);
+      if (!call.stream.closed) call.fail(this.#report(route, failure, call, request));
+    };
+    const isFinal = failure.kind === 'unauthenticated' && !call.isRetry();
+    if (isFinal || !route.method.writes || route.type === 'bidi' || call.isCompressed) reject();
+    else {
+      this.#charge(reject, call.headerBytes() + initialWindow);
+      if (!isRejected) call.peek(reject);
+    }
+  }
+
+  #charge(evict: () => void, bytes: number): void {
+    for (const evictHolder of this.#memory.charge(evict, bytes)) evictHolder();
   }
 
   #serveMetered(call: UnreadCall): void {
     let requestBytes = 0;
     let chargedBytes = 0;
-    const fixedBytes = call.headerBytes + this.#reservedBytes(call);
+    const fixedBytes = call.headerBytes() + this.#reservedBytes(call);
+    const evict = (): void => {
+      // gRPC libraries send no token with the health watch that they open next to a client's authenticated calls.
+      if (slotAt(call)?.isAuthenticated !== true) call.stream.close(errorCodes.enhanceYourCalm);
+    };
     const received = (bytes: number): void => {
       requestBytes += bytes;
       if (requestBytes > unauthenticatedRequestBytesMax) call.stream.close(errorCodes.enhanceYourCalm);
       const moreBytes = Math.ceil((fixedBytes + requestBytes) / unitBytes) * unitBytes - chargedBytes;
       if (call.stream.closed || moreBytes === 0) return;
       chargedBytes += moreBytes;
-      for (const evicted of this.#memory.charge(call, moreBytes)) {
-        // gRPC libraries send no token with the health watch that they open next to a client's authenticated calls.
-        if (slotAt(evicted)?.isAuthenticated !== true) evicted.stream.close(errorCodes.enhanceYourCalm);
-      }
+      this.#charge(evict, moreBytes);
     };
-    call.serve({ received, over: () => this.#memory.release(call) });
+    call.serve({ received, over: () => this.#memory.release(evict) });
     received(0);
   }
 

@@ -3,7 +3,7 @@ import { type Failure, grouped } from '../core/coordinator/failure.ts';
 import type { Env } from '../env/env.ts';
 import type { ErrorReason, ItemStatus, WriteOptions } from '../gen/kindred/v1/types.ts';
 import type { Admission } from './admission.ts';
-import type { IncomingCall, UnreadRequest } from './incoming-call.ts';
+import type { CallHeaders, IncomingCall, UnreadRequest } from './incoming-call.ts';
 import type { Method } from './method.ts';
 import {
   type Attempt,
@@ -54,7 +54,7 @@ export class CallFailures {
   refuse(
     method: Method,
     failure: Failure,
-    call: IncomingCall,
+    call: CallHeaders,
     request?: Buffer,
     endsOthers = false,
   ): StatusObject {
@@ -142,7 +142,7 @@ function retryAfterOf(chance: number): number {
   return Math.ceil(retryAfterMs * (2 / 3 + (chance * 2) / 3));
 }
 
-function attemptOf(method: Method, call: IncomingCall, request: Buffer | undefined): Attempt {
+function attemptOf(method: Method, call: CallHeaders, request: Buffer | undefined): Attempt {
   if (!method.writes) return readAttempt;
   const attempt = hasRequestId(method, request) ? writeWithIdAttempt : writeAttempt;
   return call.isRetry() ? { ...attempt, isRetry: true } : attempt;

@@ -4,7 +4,7 @@ import type { CallerRights } from '../core/access/caller-rights.ts';
 import { type Failure, grouped } from '../core/coordinator/failure.ts';
 import type { Clock } from '../env/env.ts';
 import { type DeadlineOptions, workMs } from './deadline.ts';
-import type { IncomingCall } from './incoming-call.ts';
+import type { CallHeaders, IncomingCall } from './incoming-call.ts';
 import type { Method } from './method.ts';
 
 export interface CallRulesOptions extends DeadlineOptions {
@@ -50,7 +50,7 @@ export class CallRules {
   }
 
   /** Returns the reason to reject the call, or undefined if it may start. */
-  refusal(method: Method, call: IncomingCall, rights: CallerRights | undefined): Failure | undefined {
+  refusal(method: Method, call: CallHeaders, rights: CallerRights | undefined): Failure | undefined {
     if (this.#isDraining && !method.alwaysOn) return { kind: 'draining' };
     if (rights !== undefined && method.permission !== 'none') {
       const objection = rights.objection();

@@ -29,6 +29,9 @@ export interface IncomingCall {
   deadlineEpochMs(): number;
 }
 
+/** The properties that are needed to reject a call before it starts. */
+export type CallHeaders = Omit<IncomingCall, 'deadlineEpochMs'>;
+
 export interface IncomingUnaryCall extends IncomingCall {
   readonly request: Buffer;
   /** True if the client has stopped waiting for the response. */

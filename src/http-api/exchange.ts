@@ -24,6 +24,7 @@ export class Exchange implements CallOrigin, CallStream {
   readonly response: ServerResponse;
   readonly connection: Connection;
   readonly context: ExchangeContext;
+  readonly protocol = 'http';
   /** The client's timeout, measured from the arrival of the request. Set it before making a call. */
   timeoutMs: number = Number.POSITIVE_INFINITY;
   isAuthenticated = false;

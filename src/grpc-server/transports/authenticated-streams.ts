@@ -1,7 +1,6 @@
 /** Puts `CallAuthenticator` in front of the streams of both HTTP/2 implementations. */
 
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
-import { initialWindow } from '../../http2/frame.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';
 import type { Http2Stream, StreamReceiver } from '../../http2/stream.ts';
@@ -9,6 +8,7 @@ import type { CallAuthenticator, CallMeter } from '../call-authenticator.ts';
 import { credentialsOf } from '../caller-access.ts';
 import { failureBlock, failureHeaders } from '../failure-block.ts';
 import { nobody, type PresentedCredentials, previousAttemptsHeader } from '../incoming-call.ts';
+import { HeldRequest } from './held-request.ts';
 
 export type ServeNodeStream = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => void;
 
@@ -28,10 +28,16 @@ export function authenticatedStreams(authenticator: CallAuthenticator, serve: Se
       shown,
       stream,
       path: head.path,
-      isRetry: Number(headerOf(head, previousAttemptsHeader)) > 0,
+      traceparent: joinedHeader(head, 'traceparent'),
+      tracestate: joinedHeader(head, 'tracestate'),
+      isRetry: () => Number(headerOf(head, previousAttemptsHeader)) > 0,
       isCompressed: head.fields.some(({ name, value }) => name === 'grpc-encoding' && value !== 'identity'),
-      headerBytes: head.fields.reduce((sum, { name, value }) => sum + name.length + value.length, 0),
-      fail: (status) => stream.respond(failureBlock(status), true),
+      headerBytes: () => head.fields.reduce((sum, { name, value }) => sum + name.length + value.length, 0),
+      fail(status) {
+        held.over();
+        stream.respond(failureBlock(status), true);
+      },
+      peek: (done) => held.onceComplete(done),
       serve(meter) {
         serve(stream, head, connection);
         if (meter === undefined) stream.mayWiden = true;
@@ -55,18 +61,29 @@ export function authenticatedNodeStreams(
     }
     // Ignore stream errors. The `close` event follows and ends the call.
     stream.on('error', () => {});
+    const held = new HeldRequest();
     authenticator.screen({
       connection,
       shown,
       stream,
       path: headers[':path'] ?? '',
-      isRetry: Number(headers[previousAttemptsHeader]) > 0,
+      traceparent: headers['traceparent'] as string | undefined,
+      tracestate: headers['tracestate'] as string | undefined,
+      isRetry: () => Number(headers[previousAttemptsHeader]) > 0,
       isCompressed: (headers['grpc-encoding'] ?? 'identity') !== 'identity',
-      headerBytes: Object.entries(headers).reduce(
-        (sum, [name, value]) => sum + name.length + String(value).length,
-        0,
-      ),
-      fail: (status) => stream.respond(failureHeaders(status), { endStream: true }),
+      headerBytes: () =>
+        Object.entries(headers).reduce((sum, [name, value]) => sum + name.length + String(value).length, 0),
+      fail(status) {
+        held.over();
+        stream.respond(failureHeaders(status), { endStream: true });
+        // node:http2 closes a stream by itself only if nothing has read from it.
+        if (stream.readableFlowing === true) stream.close();
+      },
+      peek(done) {
+        held.onceComplete(done);
+        stream.on('data', (bytes: Buffer) => held.body(bytes));
+        stream.on('end', () => held.halfClosed()).on('close', () => held.over());
+      },
       serve(meter) {
         serve(stream, headers);
         if (meter === undefined) return;
@@ -83,6 +100,10 @@ function headerOf({ fields }: RequestHead, name: string): string | undefined {
   return fields.find((field) => field.name === name)?.value;
 }
 
+function joinedHeader({ fields }: RequestHead, name: string): string | undefined {
+  return fields.flatMap((field) => (field.name === name ? field.value : [])).join(',') || undefined;
+}
+
 function metered(stream: Http2Stream, meter: CallMeter): StreamReceiver {
   const { receiver } = stream;
   return {
@@ -97,28 +118,4 @@ function metered(stream: Http2Stream, meter: CallMeter): StreamReceiver {
       receiver.over(code);
     },
   };
-}
-
-/** Buffers the bytes that arrive while a JWT is verified. It returns no flow control credit, so they fit in the initial window. */
-class HeldRequest implements StreamReceiver {
-  #buffer: Buffer | undefined;
-  #length = 0;
-
-  body(bytes: Buffer): void {
-    this.#buffer ??= Buffer.allocUnsafe(initialWindow);
-    this.#length += bytes.copy(this.#buffer, this.#length);
-  }
-
-  halfClosed(): void {}
-
-  over(): void {
-    this.#buffer = undefined;
-  }
-
-  /** Passes the request so far to the stream's new receiver. */
-  deliver(stream: Http2Stream): void {
-    if (this.#buffer !== undefined) stream.receiver.body(Buffer.from(this.#buffer.subarray(0, this.#length)));
-    this.#buffer = undefined;
-    if (stream.isHalfClosed && !stream.closed) stream.receiver.halfClosed();
-  }
 }

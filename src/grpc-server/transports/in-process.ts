@@ -23,6 +23,7 @@ import { RpcError } from '../rpc-error.ts';
 
 /** The request that a call is made for. The call's responses count toward admission control until the request is over. */
 export interface CallOrigin extends IncomingCall {
+  readonly protocol: 'http';
   /** True once the response has been sent or the client has disconnected. */
   readonly isOver: boolean;
   readonly stream: CallStream;
@@ -59,7 +60,7 @@ export class InProcessTransport {
 
   /** Returns the error for a call that needs credentials and has no valid ones. Call this before reading the request. */
   rejectionOf(path: string, origin: CallOrigin): RpcError | undefined {
-    const rejection = this.#dependencies.authenticator.rejection(path, origin, origin.isRetry());
+    const rejection = this.#dependencies.authenticator.rejection(path, origin);
     return rejection && RpcError.of(rejection);
   }
 

@@ -33,6 +33,7 @@ import type { Call, Service } from '../../../src/grpc-server/service.ts';
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import type { KeyOperations } from '../../../src/linearizable/key-operation.ts';
 import { Metrics } from '../../../src/observe/metrics.ts';
+import type { Tracer } from '../../../src/observe/tracing/span.ts';
 import type { Gate } from '../../../src/tls/gate.ts';
 import { contextTokens } from '../context-tokens.ts';
 import { noKeyOperations } from '../fakes/no-key-operations.ts';
@@ -62,6 +63,7 @@ export interface ClientPortOptions extends Partial<ServerOptions> {
   readonly buckets?: readonly Bucket[];
   readonly gate?: Gate;
   readonly access?: CallerAccess;
+  readonly tracer?: Tracer;
   /** Enables linearizable buckets. */
   readonly keyOperations?: KeyOperations;
   readonly audit?: OperationDependencies['audit'];
@@ -171,6 +173,7 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       descriptors,
       gate: options.gate,
       access: options.access,
+      tracer: options.tracer,
       reportIncident,
       refused: (method, code, reason) => observed.push(`${method} refused ${code} ${reason}`),
     },
