@@ -76,7 +76,7 @@ export function authenticatedNodeStreams(
       fail(status) {
         held.over();
         stream.respond(failureHeaders(status), { endStream: true });
-        // node:http2 closes a stream by itself only if nothing has read from it.
+        // node:http2 closes a stream automatically only if nothing has read from it.
         if (stream.readableFlowing === true) stream.close();
       },
       peek(done) {
