@@ -7,6 +7,7 @@
  */
 
 import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
 import {
   ConsistencyLevel,
@@ -50,6 +51,8 @@ export interface WorkloadCounts {
 }
 
 const timeoutMs = 3_000;
+/** Without a backoff, the writers would take the CPU from nodes that are restarting. */
+const backoffMs = 20;
 const readsAtOnce = 16;
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 
@@ -183,6 +186,7 @@ export class CrashWorkload {
       if (mark === this.#mark) this.#sinceMark.set(node.id, (this.#sinceMark.get(node.id) ?? 0) + 1);
     } catch (error) {
       this.#failed(error, detail, history, value);
+      await sleep(backoffMs);
     }
   }
 

@@ -16,7 +16,7 @@ export const agedStore: NodeDifference = {
   flags: [
     'cluster.partitions=64',
     'storage.record_cache_bytes=0',
-    'anti_entropy.rebuild_interval_ms=2000',
+    'anti_entropy.rebuild_interval_ms=10000',
   ].flatMap((setting) => ['--set', setting]),
 };
 
@@ -25,7 +25,7 @@ const group = Buffer.from('aging');
 /** Values of this size stay in the tables instead of moving to value files. */
 const valueBytes = 3_000;
 const listingTimeoutMs = 10_000;
-const listingPauseMs = 250;
+const listingPauseMs = 1_000;
 
 type Listing = AsyncIterable<readonly [Key | undefined, readonly Version[]]>;
 
