@@ -145,6 +145,9 @@ test('uploads and downloads a binary value of the maximum size, without a text a
   };
   await open({ prefix: 'files/logo.png' });
   await button('New key').click();
+  // The browser sends this event when the user dismisses the file chooser.
+  await page.locator('input[type=file]').dispatchEvent('cancel');
+  expect(await page.getByRole('dialog').count()).toBe(1);
   await upload(Buffer.alloc(buffer.length + 1));
   await page.getByRole('alert').getByText('at most 1 MiB').waitFor();
   await upload(buffer);

@@ -29,6 +29,8 @@ export function Dialog({ title, wide = false, children, onClose }: DialogProps):
       className={wide ? 'wide' : undefined}
       aria-labelledby={titleId}
       onCancel={(event) => {
+        // A file input also sends this event, when the user dismisses its file chooser.
+        if (event.target !== event.currentTarget) return;
         event.preventDefault();
         onClose();
       }}
