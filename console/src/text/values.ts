@@ -48,8 +48,3 @@ export function hexDump(bytes: Uint8Array): string {
   }
   return lines.join('\n');
 }
-
-/** Returns whether the text has control characters other than tabs and line breaks. */
-export function looksBinary(text: string): boolean {
-  return /[^\P{Cc}\t\n\r]/u.test(text);
-}

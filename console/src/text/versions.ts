@@ -2,10 +2,10 @@
 
 import type { Timestamp } from '@bufbuild/protobuf/wkt';
 import { timestampDate } from '@bufbuild/protobuf/wkt';
+import { looksBinary } from '../../../src/core/merge/text-merge.ts';
 import type { Version } from '../gen/kindred/v1/types_pb.ts';
 import { utf8Of } from './bytes.ts';
 import { sizeText } from './format.ts';
-import { looksBinary } from './values.ts';
 
 const time = new Intl.DateTimeFormat('en-US', { dateStyle: 'medium', timeStyle: 'medium' });
 

@@ -2,10 +2,11 @@
 
 import { Download } from 'lucide-react';
 import { type ReactElement, type ReactNode, useMemo, useState } from 'react';
+import { looksBinary } from '../../../src/core/merge/text-merge.ts';
 import type { Value, Version } from '../gen/kindred/v1/types_pb.ts';
 import { keyText, utf8Of } from '../text/bytes.ts';
 import { sizeText } from '../text/format.ts';
-import { hexDump, jsonProblem, looksBinary, prettyJson } from '../text/values.ts';
+import { hexDump, jsonProblem, prettyJson } from '../text/values.ts';
 import { Button, Segments } from './button.tsx';
 import { CrdtTree } from './crdt-tree.tsx';
 import './value-view.css';

@@ -154,3 +154,23 @@ test('--merge stores nothing until every conflicting field is decided, and repor
   expect((await edit("sed -i '/^[<>]/d;/S/d'")).err).toContain('sibling [1] loses size: "S"');
   expect(storedTexts()).toEqual(['{"size":"L","a":1,"b":2}']);
 });
+
+test('--merge rejects binary values that happen to be valid UTF-8, such as Protobuf messages', async () => {
+  respondWithSiblings('\n\x03tea\x10\n', '\n\x04milk\x10\x02');
+  expect((await run(['resolve', 'k', '--merge'])).err).toContain('a sibling is not text');
+  expect(storedTexts()).toEqual([]);
+});
+
+test('--merge reports the content type, metadata and deletion that it discards', async () => {
+  const value = { data: bytes('a'), contentType: 'text/csv', metadata: { owner: 'ann' } };
+  const versions = [
+    Version.create({ body: { $case: 'value', value } }),
+    versionOf('b', { replica: 2, counter: 1 }),
+    Version.create({ body: { $case: 'deleted', value: {} } }),
+  ];
+  node.responses.get = (request) =>
+    request.options?.minContext.length ? found('x') : { ...raced(), versions };
+  const { err } = await run(['resolve', 'k', '--merge']);
+  expect(err).toContain('sibling [1] loses content type text/csv, metadata owner=ann');
+  expect(err).toContain('sibling [3] is a deletion');
+});

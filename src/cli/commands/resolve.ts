@@ -9,11 +9,17 @@ import { escapeControls } from '../../core/control-characters.ts';
 import {
   draftMerge,
   lossesOf,
+  lostAttributes,
   mergeProblem,
   type TextSibling,
   textToStore,
 } from '../../core/merge/sibling-merge.ts';
-import { conflictDocument, hasConflictMarkers, unionOfLines } from '../../core/merge/text-merge.ts';
+import {
+  conflictDocument,
+  hasConflictMarkers,
+  looksBinary,
+  unionOfLines,
+} from '../../core/merge/text-merge.ts';
 import {
   GetRequest,
   KeyValueServiceDefinition,
@@ -269,20 +275,19 @@ function valueOfVersion(version: Version): Choice {
 }
 
 /** Builds a value from merged text, with the content type and metadata of the latest version. */
-function merged(text: string, versions: readonly Version[]): Choice {
+function merged(text: string, versions: readonly Version[]): Extract<Choice, { kind: 'value' }> {
   const { body } = latestOf(versions);
   const template = body?.$case === 'value' ? body.value : Value.create();
   return { kind: 'value', value: { ...template, data: new TextEncoder().encode(text) } };
 }
 
+const notText =
+  'cannot merge, because a sibling is not text: use --pick latest|largest, --choose, or put with --file';
+
 function textsOf(versions: readonly Version[]): string[] {
   return versions.map((version) => {
     const text = decodeText(dataOf(version) ?? new Uint8Array());
-    if (text === undefined) {
-      throw new UsageError(
-        'cannot merge, because a sibling is not text: use --pick latest|largest, --choose, or put with --file',
-      );
-    }
+    if (text === undefined) throw new UsageError(notText);
     return text;
   });
 }
@@ -331,6 +336,7 @@ function merge(
   allowEmpty: boolean,
 ): Choice {
   const texts = textsOf(versions);
+  if (texts.some(looksBinary)) throw new UsageError(notText);
   const siblings = oldestFirst(versions).flatMap((version): TextSibling[] => {
     const choice = valueOfVersion(version);
     if (choice.kind !== 'value') return [];
@@ -351,11 +357,16 @@ function merge(
         )
       : draft;
   if (text === undefined) return { kind: 'none' };
-  for (const sibling of siblings) {
-    const lost = lossesOf(sibling.text, text);
-    if (lost.length > 0) terminal.err(`sibling [${sibling.number}] loses ${shortList(lost)}\n`);
+  const result = merged(textToStore(text, siblings), versions);
+  for (const [index, { body }] of versions.entries()) {
+    if (body?.$case === 'value') {
+      const lost = [...lossesOf(texts[index] as string, text), ...lostAttributes(body.value, result.value)];
+      if (lost.length > 0) terminal.err(`sibling [${index + 1}] loses ${shortList(lost)}\n`);
+    } else {
+      terminal.err(`sibling [${index + 1}] is a deletion, which the merge undoes\n`);
+    }
   }
-  return merged(textToStore(text, siblings), versions);
+  return result;
 }
 
 function shortList(parts: readonly string[]): string {

@@ -15,6 +15,9 @@ test.for([
   ['{"__proto__":1}', '{"2":"],\\"","1":0}', '{"__proto__":1,"2":"],\\"","1":0}'],
   ['[\n1]', '[2]', '[\n  1,\n  2\n]\n'],
   ['1', '2', '1\n2'],
+  ['a:\n on\n\nb:\n on\n', 'a:\n on\n\nb:\n on\n\nc:\n on\n', 'a:\n on\n\nb:\n on\n\nc:\n on\n'],
+  ['a\r\nb', 'a\r\nb\r\nc', 'a\r\nb\r\nc'],
+  ['', 'a\n', 'a\n'],
 ] as const)('merges %j and %j without a loss', ([first, second, expected]) => {
   const siblings = siblingsOf([first, second]);
   expect(textToStore(draftMerge(siblings).text, siblings)).toBe(expected);
@@ -43,6 +46,11 @@ test.for([
 test('the content type decides whether numbers and single lines are JSON', () => {
   expect(draftMerge(siblingsOf(['1', '2'], 'application/json')).conflicts).toHaveLength(1);
   expect(draftMerge(siblingsOf(['[1]\n', '[2]\n'], 'application/x-ndjson')).text).toBe('[1]\n[2]\n');
+});
+
+test.for(['{"n":NaN}', '\ufeff{"n":0}'])('malformed JSON such as %j is not merged by line', (text) => {
+  const siblings = siblingsOf([text, text.replace('n', 'm')], 'application/json');
+  expect(draftMerge(siblings).conflicts).toMatchObject([{ name: 'the whole value' }]);
 });
 
 test('lists the fields, items and lines that a result lacks', () => {

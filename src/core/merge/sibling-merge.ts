@@ -6,8 +6,8 @@ import {
   conflictOf,
   hasConflictMarkers,
   type MergeDraft,
+  mergeLines,
   type NumberedText,
-  unionOfLines,
 } from './text-merge.ts';
 
 /** A sibling whose value is text. The functions in this file take one or more, from oldest to newest. */
@@ -19,7 +19,8 @@ const jsonType = /[/+]json\s*(;|$)/i;
 
 /** Merges JSON by field, and other text by line. If the siblings don't all allow the same method, the whole value conflicts. */
 export function draftMerge(siblings: readonly TextSibling[]): MergeDraft {
-  if (!siblings.some(isJson)) return { text: unionOfLines(siblings.map(({ text }) => text)), conflicts: [] };
+  if (!siblings.some(isMeantAsJson))
+    return { text: mergeLines(siblings.map(({ text }) => text)), conflicts: [] };
   const sides = jsonSides(siblings);
   if (sides !== undefined) return mergeJson(sides);
   const conflict = conflictOf('', siblings);
@@ -30,6 +31,11 @@ export function draftMerge(siblings: readonly TextSibling[]): MergeDraft {
 export function isJson({ text, contentType }: TextSibling): boolean {
   const looksLikeJson = /^\s*[[{]/.test(text) && !/ndjson|jsonl/i.test(contentType);
   return (looksLikeJson || jsonType.test(contentType)) && parseJson(text).kind !== 'invalid';
+}
+
+/** Includes a document that has a JSON content type but doesn't parse, for example because of a `NaN` or a byte order mark. */
+export function isMeantAsJson(sibling: TextSibling): boolean {
+  return (jsonType.test(sibling.contentType) && /^\s*[[{]/.test(sibling.text)) || isJson(sibling);
 }
 
 /** Returns why an edited draft can't be stored, if there is a reason. */
@@ -58,6 +64,21 @@ export function lossesOf(sibling: string, result: string): string[] {
   if (before.kind === 'parsed' && after.kind === 'parsed') return jsonLosses(before.json, after.json, '');
   const linesOf = (text: string): string[] => text.split(/\r?\n/).filter((line) => line.trim() !== '');
   return missingItems(linesOf(sibling), linesOf(result), (line) => line);
+}
+
+interface Attributes {
+  readonly contentType: string;
+  readonly metadata: Readonly<Record<string, string>>;
+}
+
+/** Returns the content type and metadata of a sibling that the result lacks. */
+export function lostAttributes({ contentType, metadata }: Attributes, result: Attributes): string[] {
+  return [
+    ...(contentType === '' || contentType === result.contentType ? [] : [`content type ${contentType}`]),
+    ...Object.entries(metadata)
+      .filter(([name, entry]) => result.metadata[name] !== entry)
+      .map(([name, entry]) => `metadata ${name}=${entry}`),
+  ];
 }
 
 function jsonLosses(before: Json, after: Json | undefined, path: string): string[] {

@@ -1,5 +1,7 @@
 /** Merges text by line, and puts conflict markers around the parts that need a decision, as a source code merge does. */
 
+import { missingItems } from './json-tree.ts';
+
 export interface NumberedText {
   /** The position of the sibling in the response, starting at 1. */
   readonly number: number;
@@ -30,6 +32,22 @@ export function unionOfLines(texts: readonly string[]): string {
   }
   const end = texts.some((text) => text.endsWith('\n')) ? '\n' : '';
   return `${[...lines].join('\n')}${lines.size === 0 ? '' : end}`;
+}
+
+/** Unlike {@link unionOfLines}, this keeps a line as often as the text that repeats it most, and recognizes CRLF line breaks. */
+export function mergeLines(texts: readonly string[]): string {
+  let lines: string[] = [];
+  for (const text of texts) {
+    const own = text === '' ? [] : text.replace(/\r?\n$/, '').split(/\r?\n/);
+    lines = lines.concat(missingItems(own, lines, (line) => line));
+  }
+  const lineBreak = texts.findLast((text) => text.includes('\n'))?.includes('\r\n') ? '\r\n' : '\n';
+  return lines.join(lineBreak) + (texts.some((text) => text.endsWith('\n')) ? lineBreak : '');
+}
+
+/** Returns whether the text has control characters other than tabs and line breaks. */
+export function looksBinary(text: string): boolean {
+  return /[^\P{Cc}\t\n\r]/u.test(text);
 }
 
 /** An empty path stands for the whole value. */

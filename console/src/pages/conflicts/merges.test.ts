@@ -48,8 +48,8 @@ test('JSON starts from a merge with the exact numbers, and binary values have no
 test('the losses include metadata and binary values', () => {
   const all = siblings(['a\nb', 1], ['\0', 2], ['a', 3], [undefined, 4]);
   expect(all.map((sibling) => lostParts(sibling, all[2]?.value))).toEqual([
-    ['b', 'Metadata at=1'],
-    ['1 B of binary data', 'Metadata at=2'],
+    ['b', 'metadata at=1'],
+    ['1 B of binary data', 'metadata at=2'],
     [],
     [],
   ]);

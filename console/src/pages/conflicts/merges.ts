@@ -4,11 +4,13 @@ import type { MessageInitShape } from '@bufbuild/protobuf';
 import {
   draftMerge,
   isJson,
+  isMeantAsJson,
   lossesOf,
+  lostAttributes,
   type TextSibling,
   textToStore,
 } from '../../../../src/core/merge/sibling-merge.ts';
-import { conflictOf, type MergeDraft, unionOfLines } from '../../../../src/core/merge/text-merge.ts';
+import { conflictOf, type MergeDraft, mergeLines } from '../../../../src/core/merge/text-merge.ts';
 import type { PutRequestSchema } from '../../gen/kindred/v1/kv_pb.ts';
 import type { Value, Version } from '../../gen/kindred/v1/types_pb.ts';
 import { bytesOf, utf8Of } from '../../text/bytes.ts';
@@ -75,9 +77,9 @@ export function draftsOf(siblings: readonly Sibling[]): Draft[] {
   }));
   if (texts.length < 2) return single;
   const whole = conflictOf('', single);
-  const union = unionOfLines(texts.map(({ text }) => text));
+  const union = mergeLines(texts.map(({ text }) => text));
   return [
-    ...(texts.some(isJson) ? [{ label: 'Merged fields', ...draftMerge(texts) }] : []),
+    ...(texts.some(isMeantAsJson) ? [{ label: 'Merged fields', ...draftMerge(texts) }] : []),
     // The union of the lines of JSON documents is not JSON.
     ...(texts.every(isJson) ? [] : [{ label: 'Union of lines', text: union, conflicts: [] }]),
     ...single.toReversed(),
@@ -89,17 +91,11 @@ export function draftsOf(siblings: readonly Sibling[]): Draft[] {
 export function lostParts({ version, value, text }: Sibling, result: Value | undefined): string[] {
   if (version.body.case === 'deleted') return [];
   if (value === undefined || result === undefined) return [previewOf(version)];
-  const { data, contentType, metadata } = value;
+  const { data } = value;
   const isSame =
     data.length === result.data.length && data.every((byte, index) => byte === result.data[index]);
   const lost = text === undefined ? [previewOf(version)] : lossesOf(text, utf8Of(result.data) ?? '');
-  return [
-    ...(isSame ? [] : lost),
-    ...(contentType === '' || contentType === result.contentType ? [] : [`Content type ${contentType}`]),
-    ...Object.entries(metadata)
-      .filter(([name, entry]) => result.metadata[name] !== entry)
-      .map(([name, entry]) => `Metadata ${name}=${entry}`),
-  ];
+  return [...(isSame ? [] : lost), ...lostAttributes(value, result)];
 }
 
 /** Returns the edited text with the content type and metadata of the latest value. */

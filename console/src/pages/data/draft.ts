@@ -1,7 +1,8 @@
 /** A value while it is being edited. A draft that the user doesn't change converts back to exactly the same bytes. */
 
+import { looksBinary } from '../../../../src/core/merge/text-merge.ts';
 import { bytesOf, utf8Of } from '../../text/bytes.ts';
-import { bytesOfHex, hexOf, jsonProblem, looksBinary } from '../../text/values.ts';
+import { bytesOfHex, hexOf, jsonProblem } from '../../text/values.ts';
 
 export type DraftFormat = 'Text' | 'JSON' | 'Hex';
 
