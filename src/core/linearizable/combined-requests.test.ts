@@ -19,6 +19,7 @@ const increment: KeyRequest = {
 /** Runs many requests on one key. The test supplies the acceptors' responses. */
 class HotKey {
   readonly lead = new Leadership(2, [[1, 2, 3]], { requestsMax: 4 });
+  history = emptyHistory;
   readonly writes: LinearizableRecord[] = [];
   readonly served: ServedRequest[] = [];
   readonly #writers: Asking<ServedRequest>[] = [];
@@ -28,7 +29,7 @@ class HotKey {
     const key = this.lead.use('k', () => undefined);
     key.latest ??= { ...none };
     this.#goOn(
-      serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }, emptyHistory),
+      serveRequest(this.lead, key, request, { wallMicros: () => 1, ageMs: () => 0 }, this.history),
       undefined,
     );
   }
@@ -121,4 +122,17 @@ test('an update that cannot be applied fails when it runs on its own', () => {
   expect(key.writes.map(({ value }) => value?.length)).toEqual([1, 3]);
   key.respondToWrite([]);
   expect(key.served.map(({ kind }) => kind).sort()).toEqual(['unchanged', 'written', 'written', 'written']);
+});
+
+test('does not combine a retry that another acceptor may still remember', () => {
+  const key = new HotKey();
+  const record = { ...none, forgotten: 9 };
+  const gaps = [{ after: 0, upTo: 9, isExpired: true }];
+  key.lead.use('k', () => undefined).latest = record;
+  key.history = { has: () => false, show: () => ({ record, history: { found: undefined, gaps } }) };
+  key.begin(increment);
+  key.begin(increment);
+  key.begin({ ...increment, mark: { id: new Uint8Array(8), body: 0 }, isRetry: true });
+  key.respondToWrite([]);
+  expect(key.writes.map(({ value }) => value?.length)).toEqual([1, 2, 3]);
 });

@@ -4,6 +4,7 @@ import { decideRequest, type KeyRequest, type RequestRules, type WaitingRequest 
 import type { Leadership, LedKey } from './leadership.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
 import { fetchHistories, mayEvict, type OwnHistory, recall } from './recall.ts';
+import { isConclusive } from './request-history.ts';
 
 export type ServedRequest =
   /** `isReplayed` is true if an earlier attempt applied the write. */
@@ -53,8 +54,13 @@ export function* serveRequest(
     nowMicros,
     requestsMax,
     nextStamp: () => lead.nextStamp(),
-    // The local history is read again, because another attempt may have been applied and evicted while this one waited.
-    recall: (record, asked) => recall(lead, record, asked, history, asked === request ? others : []),
+    recall: (record, asked) => {
+      // The local history is read again, because another attempt may have been applied and evicted while this one waited.
+      if (asked === request) return recall(lead, record, asked, history, others);
+      // A waiting request stays out of the batch if it has to query the other acceptors.
+      const recalled = recall(lead, record, asked, history);
+      return isConclusive(recalled) ? recalled : { kind: 'unknown' };
+    },
   };
   const decision = decideRequest(current, request, rules);
   switch (decision.kind) {
