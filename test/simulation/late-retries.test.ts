@@ -39,30 +39,35 @@ class Scene {
   /** The release that a node runs after its next start. */
   program: NodeProgram = thisRelease;
   readonly world = new TestWorld();
-  readonly cluster = new Cluster(
-    this.world,
-    {
-      seed: 1,
-      nodes,
-      partitions: 8,
-      network: calmNetwork,
-      disk: calmDisk,
-      clocks: [],
-      // A client with this profile makes the cluster create the linearizable bucket.
-      clients: [{ name: 'c1', seed: 1, operations: 0, profile: 'linearizer', pauseMs: 0, keys: [] }],
-      faults: [],
-      rarePaths: {},
-      repair: { comparisonMs: 2_000, graceMs: 20_000 },
-    },
-    (node, problem) => bugs.push(`${node}: ${problem}`),
-    () => this.program,
-  );
-  readonly #connections = this.cluster.connections('c1', new EventOwner('client', 4_000));
+  readonly cluster: Cluster;
+  readonly #connections: readonly ClientConnection[];
   #down: readonly string[] = nodes;
   #writes = 0;
 
-  static async start(program = thisRelease): Promise<Scene> {
-    const scene = new Scene();
+  constructor(comparisonMs: number) {
+    this.cluster = new Cluster(
+      this.world,
+      {
+        seed: 1,
+        nodes,
+        partitions: 8,
+        network: calmNetwork,
+        disk: calmDisk,
+        clocks: [],
+        // A client with this profile makes the cluster create the linearizable bucket.
+        clients: [{ name: 'c1', seed: 1, operations: 0, profile: 'linearizer', pauseMs: 0, keys: [] }],
+        faults: [],
+        rarePaths: {},
+        repair: { comparisonMs, graceMs: 10 * comparisonMs },
+      },
+      (node, problem) => bugs.push(`${node}: ${problem}`),
+      () => this.program,
+    );
+    this.#connections = this.cluster.connections('c1', new EventOwner('client', 4_000));
+  }
+
+  static async start({ program = thisRelease, comparisonMs = 2_000 } = {}): Promise<Scene> {
+    const scene = new Scene(comparisonMs);
     scene.program = program;
     await scene.setDown([]);
     return scene;
@@ -173,6 +178,15 @@ test('retries keep working after every node has missed writes and lost power', a
   await scene.evict();
 });
 
+test('prompt retries succeed if each node stops before the previous one has caught up', async () => {
+  const scene = await Scene.start({ comparisonMs: 600_000 });
+  await scene.evict();
+  for (const node of [...nodes, ...nodes]) {
+    await scene.setDown([node]);
+    await scene.evict();
+  }
+});
+
 test('a retry fails with REQUEST_FORGOTTEN if no reachable replica has a complete history', async () => {
   const scene = await Scene.start();
   const plainPut = (id: string) => scene.send(id, false);
@@ -217,7 +231,7 @@ test('a recreated bucket does not replay the requests of the deleted one', async
 });
 
 test('prompt retries succeed throughout a rolling upgrade from 0.3.0', { tags: 'slow' }, async () => {
-  const scene = await Scene.start(await releasedProgram(releaseCommits['0.3.0']));
+  const scene = await Scene.start({ program: await releasedProgram(releaseCommits['0.3.0']) });
   scene.program = thisRelease;
   await scene.evict();
   for (const node of nodes.toReversed()) {

@@ -2,8 +2,10 @@ import { expect, test } from 'vitest';
 import { withRequest } from './applied-requests.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { type HistoryGap, historyChange, recallRequest, type ShownHistory } from './request-history.ts';
+import { stampOf } from './stamp.ts';
 
 const requestsMax = 2;
+const later = stampOf(1, 1);
 const markOf = (stamp: number) => ({ id: new Uint8Array(8).fill(stamp), body: 7 });
 const gap = (after: number, upTo: number, isExpired = false): HistoryGap => ({ after, upTo, isExpired });
 
@@ -20,7 +22,14 @@ function written(...stamps: number[]): LinearizableRecord {
 test.for([
   ['the first write', undefined, written(1), [], undefined],
   ['a full batch', written(1, 2), written(1, 2, 3, 4), [1, 2], undefined],
-  ['skipped versions', written(1, 2, 3), written(1, 2, 3, 4, 5, 6), [], gap(1, 4)],
+  ['skipped versions', written(1, 2, 3), written(1, 2, 3, 4, 5, 6), [2, 3], gap(3, 4)],
+  [
+    'a skipped ballot',
+    written(1, 2, later),
+    written(3, later + 1, later + 2, later + 3),
+    [2],
+    gap(2, later + 1),
+  ],
   ['a discarded write', written(1, 2, 3), written(1, 2, 9), [], gap(3, 3)],
   ['a copy to a new replica', undefined, written(1, 2, 3), [], gap(0, 3)],
   ['a repair', 'damaged', written(1), [], gap(0, 1)],
@@ -28,6 +37,13 @@ test.for([
 ] as const)('the history records %s', ([, before, after, evicted, expectedGap]) => {
   const change = historyChange(before, after, requestsMax);
   expect([change.evicted.map(({ stamp }) => stamp), change.gap]).toEqual([evicted, expectedGap]);
+});
+
+test('the gaps of a rolling restart do not overlap', () => {
+  // The second acceptor stops at version 8, and the first one catches up only with the next write.
+  const first = historyChange(written(1, 2, 3), written(7, 8, 9), requestsMax);
+  const second = historyChange(written(6, 7, 8), written(12, 13, 14), requestsMax);
+  expect([first.gap, second.gap]).toEqual([gap(3, 7), gap(8, 12)]);
 });
 
 const record = written(1, 2, 3, 4, 5, 6, 7, 8);

@@ -81,8 +81,13 @@ export function historyChange(
   const newest = newestRequestStamp(before.requests) ?? before.forgotten;
   // `forgotten` moves backward if a new leader discards uncommitted writes.
   if (!reaches(before, after.forgotten) && !reaches(after, before.forgotten)) {
-    const gap = gapOf(Math.min(before.forgotten, after.forgotten), Math.max(newest, after.forgotten));
-    return { evicted: [], gap };
+    // Start the gap as late as possible, or the gaps of a rolling restart would overlap. The writes of one ballot form a single
+    // chain, so the old record lacks none of them. Between two ballots, it may lack writes that a later leader has adopted.
+    const evicted = requestsUpTo(before.requests, after.forgotten).filter(
+      ({ stamp }) => roundOf(stamp) === roundOf(before.forgotten),
+    );
+    const covered = evicted.at(-1)?.stamp ?? Math.min(before.forgotten, after.forgotten);
+    return { evicted, gap: gapOf(covered, Math.max(newest, after.forgotten)) };
   }
   const gap = reaches(after, newest) ? undefined : gapOf(newest, newest);
   return { evicted: requestsUpTo(before.requests, after.forgotten), gap };
