@@ -2,6 +2,7 @@ import { copyFileSync, mkdirSync, readdirSync } from 'node:fs';
 import { appendFile, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { ClassicLevel } from 'classic-level';
 import fc from 'fast-check';
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { SeededRandom } from '../../../test/support/fakes/seeded-random.ts';
@@ -185,6 +186,20 @@ describe('with LevelDB', () => {
       for (const other of keys) await engine.write([put(other, Buffer.alloc(3_000, 2))], { sync: false });
     }
     expect(seen).toEqual(keys);
+  });
+
+  test('closing does not wait for an abandoned iterator that blocks the removal of a file', async () => {
+    await open();
+    await engine.write([put('a', Buffer.alloc(1_000)), put('b', Buffer.alloc(1_000))], { sync: false });
+    const iterator = engine.entries(all)[Symbol.asyncIterator]();
+    await iterator.next();
+    await engine.removeRange?.(all);
+    using batch = vi.spyOn(ClassicLevel.prototype, 'batch');
+    const purged = engine.purgeValues?.(() => true, new AbortController().signal);
+    // The purge has no values to move, so its only write is the flush just before it waits for the iterator.
+    await expect.poll(() => batch).toHaveBeenCalled();
+    await Promise.all([engine.close(), purged]);
+    await expect(iterator.next()).rejects.toMatchObject({ code: 'closed' });
   });
 
   test('a directory from an earlier release keeps all values in the LSM', async () => {

@@ -66,8 +66,8 @@ class LargeValueEngine implements StorageEngine {
   readonly #state: FailStop;
   readonly #gate = new WriteGate();
   readonly #collection: ValueCollection;
-  /** One promise per open iterator, resolved when the iterator finishes. */
-  readonly #walks = new Set<Promise<void>>();
+  /** One promise per open iterator, resolved when the iterator finishes or the engine closes. */
+  readonly #walks = new Set<PromiseWithResolvers<void>>();
   readonly #timer: Timer | undefined;
   /** Whether something was written or deleted since the timer last fired. */
   #hasChanged = false;
@@ -209,11 +209,11 @@ class LargeValueEngine implements StorageEngine {
   /** Registers an iterator, whose snapshot may contain old pointers. Returns a function that unregisters it. */
   #beginWalk(): () => void {
     this.#state.check();
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#walks.add(promise);
+    const walk = Promise.withResolvers<void>();
+    this.#walks.add(walk);
     return () => {
-      this.#walks.delete(promise);
-      resolve();
+      this.#walks.delete(walk);
+      walk.resolve();
     };
   }
 
@@ -241,6 +241,8 @@ class LargeValueEngine implements StorageEngine {
   async close(): Promise<void> {
     if (!this.#state.close()) return;
     this.#timer?.cancel();
+    // The collector may be waiting for an iterator that will never finish. No iterator can read another value from now on.
+    for (const walk of this.#walks) walk.resolve();
     await this.#collection.stop();
     await this.#gate.idle();
     try {
@@ -281,6 +283,6 @@ class LargeValueEngine implements StorageEngine {
 
   async #unused(): Promise<void> {
     await this.#lsm.flush();
-    await Promise.all(this.#walks);
+    await Promise.all(Array.from(this.#walks, ({ promise }) => promise));
   }
 }
