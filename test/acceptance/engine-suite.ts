@@ -15,6 +15,7 @@ import { entryBlocks } from '../../src/storage/stores/entry-blocks.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { isOnDisk, type TestedEngine } from './engine/disk-engines.ts';
 import { all, bytes, collect, put, remove, text } from './engine/engine-entries.ts';
+import { hotKeyTests } from './engine/hot-key.ts';
 import { persistenceTests } from './engine/persistence.ts';
 import { randomHistoryTests } from './engine/random-histories.ts';
 import { readFaultTests } from './engine/read-faults.ts';
@@ -26,6 +27,7 @@ export function engineSuite(tested: TestedEngine): void {
     operationTests(tested);
     randomHistoryTests(tested);
     if (!isOnDisk(tested)) return;
+    hotKeyTests(tested);
     describe('persistence', () => persistenceTests(tested));
     describe('disk faults', () => {
       readFaultTests(tested);
