@@ -35,7 +35,7 @@ export class AgingLoad {
   readonly completed = { scans: 0, exports: 0 };
   readonly writes: CrashWorkload;
   readonly #nodes: readonly RealNode[];
-  readonly #wrong: string[] = [];
+  readonly #wrong = new Set<string>();
   #stopping = new AbortController();
   #listing: Promise<void> = Promise.resolve();
 
@@ -73,12 +73,15 @@ export class AgingLoad {
   /** Reads all keys through a healthy node in every way. Returns the violations so far. */
   async check(node: RealNode): Promise<readonly string[]> {
     await this.#list(node, AbortSignal.timeout(120_000));
-    const drifted = this.#nodes.filter(({ log }) => /Merkle tree did not match/.test(log));
-    return [
-      ...this.#wrong,
-      ...drifted.map(({ id }) => `a Merkle tree of ${id} did not match its data`),
-      ...(await this.writes.check(node, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM)),
-    ];
+    this.#checkTrees();
+    return [...this.#wrong, ...(await this.writes.check(node, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM))];
+  }
+
+  /** This must run often, because a restart clears a node's log. */
+  #checkTrees(): void {
+    for (const { id, log } of this.#nodes)
+      if (log.includes('Merkle tree did not match'))
+        this.#wrong.add(`a Merkle tree of ${id} did not match its data`);
   }
 
   async #listUntil(stop: AbortSignal): Promise<void> {
@@ -89,6 +92,7 @@ export class AgingLoad {
         if (!(error instanceof ClientError) && !signal.aborted) throw error;
       });
       await sleep(listingPauseMs);
+      this.#checkTrees();
     }
   }
 
@@ -98,7 +102,7 @@ export class AgingLoad {
       ['exports', exported],
     ] as const) {
       const wrong = await this.writes.checkListing(list(node, signal));
-      this.#wrong.push(...wrong.map((sentence) => `${kind} through ${node.id}: ${sentence}`));
+      for (const sentence of wrong) this.#wrong.add(`${kind} through ${node.id}: ${sentence}`);
       this.completed[kind]++;
     }
   }
