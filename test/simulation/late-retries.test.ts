@@ -2,7 +2,11 @@
 
 import { afterEach, expect, test } from 'vitest';
 import { requestsMax } from '../../src/core/linearizable/applied-requests.ts';
-import { CreateBucketRequest, DeleteBucketRequest } from '../../src/gen/kindred/v1/cluster.ts';
+import {
+  CreateBucketRequest,
+  DeleteBucketRequest,
+  PlanChangeRequest,
+} from '../../src/gen/kindred/v1/cluster.ts';
 import {
   BatchWriteRequest,
   DeleteRequest,
@@ -23,6 +27,7 @@ import { type NodeProgram, releasedProgram, thisRelease } from './world/node-pro
 import { calmDisk, calmNetwork, TestWorld } from './world/test-world.ts';
 
 const nodes = ['n1', 'n2', 'n3'];
+const spare = 'n4';
 const bucket = linearizableBucket.name;
 const key = { bucket, key: btoa('k') };
 const value = { data: btoa('v') };
@@ -49,7 +54,8 @@ class Scene {
       this.world,
       {
         seed: 1,
-        nodes,
+        nodes: [...nodes, spare],
+        reconfiguration: { joining: [spare], operators: [] },
         partitions: 8,
         network: calmNetwork,
         disk: calmDisk,
@@ -185,6 +191,26 @@ test('prompt retries succeed if each node stops before the previous one has caug
     await scene.setDown([node]);
     await scene.evict();
   }
+});
+
+test('retries keep working while a node is replaced, and if another one then fails', async () => {
+  const scene = await Scene.start();
+  const { client, cluster, world } = scene;
+  await scene.put('late');
+  await scene.evict();
+  cluster.turnOn(spare);
+  await world.pass(6_000);
+  const change = PlanChangeRequest.create({ replace: [{ oldId: 'n3', newId: spare }] });
+  const { plan } = await scene.succeed(client.planChange(change, call));
+  await scene.succeed(client.applyChange({ planId: plan?.id ?? '' }, call));
+  for (let write = 0; write < 60; write++) {
+    expect(await scene.put(`during-${write}`)).toMatchObject(applied);
+    await world.pass(500);
+  }
+  expect(cluster.maps.members).toEqual(['n1', 'n2', spare]);
+  await scene.setDown(['n1']);
+  await scene.evict();
+  expect(await scene.put('late')).toMatchObject(replayed);
 });
 
 test('a retry fails with REQUEST_FORGOTTEN if no reachable replica has a complete history', async () => {
