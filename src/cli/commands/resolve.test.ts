@@ -149,6 +149,7 @@ test('--merge stores nothing until every conflicting field is decided, and repor
   respondWithSiblings('{"size":"S","a":1}', '{"size":"L","b":2}');
   const undecided = await run(['resolve', 'k', '--merge']);
   expect([undecided.code, undecided.err]).toEqual([5, expect.stringContaining('disagree on size')]);
+  expect(undecided.err).toMatch(/use --merge --edit to decide\nnothing was changed\n$/);
   const edit = (EDITOR: string) => run(['resolve', 'k', '--merge', '--edit'], { environment: { EDITOR } });
   expect((await edit('true')).code).toBe(5);
   expect((await edit("sed -i '/^[<>]/d;/S/d'")).err).toContain('sibling [1] loses size: "S"');

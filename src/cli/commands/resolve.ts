@@ -134,7 +134,9 @@ async function resolveKey(run: CommandRun<ResolveFlags>, keyText: string): Promi
   if (choice.kind === 'none') {
     run.print({ ...unresolved, versions: before.versions.map(versionJson), context }, () =>
       run.note(
-        'nothing was changed: resolve the key with --merge, --pick latest|largest|union, --choose NUMBER or --edit',
+        flags.merge === true
+          ? 'nothing was changed'
+          : 'nothing was changed: resolve the key with --merge, --pick latest|largest|union, --choose NUMBER or --edit',
       ),
     );
     return CLIENT_EXIT.conflict;
