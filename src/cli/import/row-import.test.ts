@@ -196,7 +196,7 @@ test('bad rows are reported with the line where they start, and the other rows a
   ];
   expect((await read(lines.join('\n'))).bad).toEqual([
     expect.stringContaining('f, line 2: invalid JSON'),
-    'f, line 4: the field "key" is missing',
+    'f, line 4: the field "key" is missing. Choose a key that every row has with --key-field NAME',
     expect.stringMatching(/^f, line 5: .* --key-field key\.shop$/),
     'f, line 6: expected a JSON object, but found 7',
   ]);
@@ -242,6 +242,14 @@ test('a row is rejected if it would have another key as the first row of a file'
     entries: ['1={"id":1}'],
     bad: [expect.stringContaining('--key-field id'), expect.stringContaining('"id" is missing')],
   });
+});
+
+test('suggests the key field that a rejected row shares with the first row', async () => {
+  const { bad } = await read('[{"id":1,"_id":"a"},{"_id":"b"},{"key":"c"}]');
+  expect(bad).toEqual([
+    expect.stringMatching(/--key-field _id$/),
+    expect.stringMatching(/--key-field NAME$/),
+  ]);
 });
 
 function exportedCsv(pairs: readonly (readonly (string | Buffer)[])[], base64 = false): string {

@@ -85,10 +85,11 @@ export class RowMapper {
       this.#latest = new RowMapping(row, this.#options, this.#valueBytesMax);
     const [expected, found] = [this.#first.defaultKey, this.#latest.defaultKey];
     if (found === expected) return this.#latest.entryOf(row);
+    const shared = found && findName(this.#first.names, found);
     // Keys that come from different fields could overwrite each other.
     const problem =
       found === undefined || findName(names, expected ?? found) === undefined
-        ? `the field "${expected}" is missing`
+        ? `the field "${expected}" is missing. Choose a key that every row has with --key-field ${shellWord(shared ?? 'NAME')}`
         : `the key would be "${found}", but it is "${expected}" in the first row. To use that field in every row, add --key-field ${expected}`;
     return { line: row.line, problem };
   }
