@@ -27,6 +27,8 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   requestId?: string;
   /** What to do if the outcome is unknown. Default: the advice for a write to a key. */
   whenUnknown?: string;
+  /** What a rejected request means for a command whose earlier requests may have changed the cluster. */
+  whenNotApplied?: string;
   /** Returns the partial result as JSON, or undefined if the command hasn't changed anything yet. */
   soFar?: () => object | undefined;
   #onInterrupt = (): void => {};
@@ -117,14 +119,14 @@ async function reportFailure(
   flags: ConnectionFlags,
   run: CommandRun | undefined,
 ): Promise<number> {
-  const { key, requestId, whenUnknown } = run ?? {};
+  const { key, requestId, whenUnknown, whenNotApplied } = run ?? {};
   const soFar = run?.soFar?.();
   if (error instanceof CallFailure) {
     // Loaded on demand, so that a successful command starts faster.
     const { failureJson, failureText } = await import('./output/failure-text.ts');
     if (flags.json === true)
       terminal.out(`${JSON.stringify({ ...soFar, ...failureJson(error), requestId })}\n`);
-    else terminal.err(failureText(error, { flags, key, requestId, whenUnknown }));
+    else terminal.err(failureText(error, { flags, key, requestId, whenUnknown, whenNotApplied }));
     return error.exitCode;
   }
   if (!(error instanceof UsageError)) throw error;

@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { createServer, type Server, ServerError, Status } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
-import { type CommandResult, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
+import { type CommandResult, failureOf, runCommandLine } from '../../../test/support/fakes/scripted-node.ts';
 import { type AccessChange, AccessServiceDefinition } from '../../gen/kindred/v1/access.ts';
 import { ClusterServiceDefinition } from '../../gen/kindred/v1/cluster.ts';
 import { ExportServiceDefinition } from '../../gen/kindred/v1/export.ts';
+import { WriteOutcome } from '../../gen/kindred/v1/types.ts';
 import type { BackupManifest } from '../export/backup-folder.ts';
 import { crcText, endLine, noRecords, withRecord } from '../export/record-lines.ts';
 
@@ -34,6 +35,7 @@ let members: { region?: string }[];
 let policy: object | undefined;
 /** The ChangeAccess requests, and the buckets that had been imported before each one. */
 let changed: { changes: AccessChange[]; after: string[] }[];
+let isMemberDown: boolean;
 
 beforeAll(async () => {
   server = createServer();
@@ -51,7 +53,11 @@ beforeAll(async () => {
       if (policy === undefined) throw new ServerError(Status.PERMISSION_DENIED, 'needs administer');
       return policy;
     },
-    changeAccess: async ({ changes }: { changes: AccessChange[] }) => {
+    changeAccess: async ({ changes }: { changes: AccessChange[] }, context) => {
+      if (isMemberDown)
+        failureOf(Status.FAILED_PRECONDITION, 'n3 is down', {
+          writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+        })(context);
       changed.push({ changes, after: [...imported] });
       return {};
     },
@@ -83,6 +89,7 @@ beforeEach(() => {
   members = [{}, {}, {}];
   policy = undefined;
   changed = [];
+  isMemberDown = false;
 });
 
 afterAll(async () => {
@@ -90,16 +97,18 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-function linesOf(bucket: string): string[] {
-  return ['YQ==', 'Yg=='].map((key) => JSON.stringify({ key: { bucket, key } }));
+function linesOf(bucket: string, version?: object): string[] {
+  return ['YQ==', 'Yg=='].map((key) =>
+    JSON.stringify({ key: { bucket, key }, versions: version && [{ version }] }),
+  );
 }
 
 /** Creates a backup with two records in each bucket. */
-function backup(name: string, more: Partial<BackupManifest> = {}): string {
+function backup(name: string, more: Partial<BackupManifest> = {}, version?: object): string {
   const folder = join(directory, name);
   mkdirSync(folder);
   const buckets = names.map((bucket) => {
-    const lines = linesOf(bucket);
+    const lines = linesOf(bucket, version);
     const sum = lines.reduce(withRecord, noRecords);
     const text = `${[...lines, endLine(sum)].join('\n')}\n`;
     writeFileSync(join(folder, `${bucket}-00001.jsonl`), text);
@@ -216,6 +225,34 @@ test('keeps an existing quota, and sets none that would reject the retry of fail
   expect([code, changed]).toEqual([1, []]);
   expect(err).toContain('kindred access quota users --stored-bytes 1');
 });
+
+test('says what is missing if a quota is rejected, and finishes on the next run', async () => {
+  policy = {};
+  isMemberDown = true;
+  const folder = backup('down', { access: { bucketQuotas: [{ bucket: 'carts', storedBytes: 1 }] } });
+  const { code, err } = await run('restore', folder);
+  expect(code).toBe(1);
+  expect(err).toMatch(/1 quota could not be restored.*all records are restored.*again with all nodes up/s);
+  expect(err).not.toMatch(/interrupted|unchanged/);
+  expect((await run('restore', folder, '--json')).json()).toMatchObject({
+    buckets: [{ merged: 2 }, { merged: 2 }],
+    error: { code: 'FAILED_PRECONDITION' },
+  });
+  isMemberDown = false;
+  expect(await run('restore', folder)).toMatchObject({ code: 0, err: 'restored 1 quota\n' });
+});
+
+test.each([
+  ['plain', { value: { metadata: { count: 'MQ==' } } }, false],
+  ['counter', { merged: { count: '1' } }, true],
+])(
+  'mentions exact counters only if a linearizable bucket has counters: %s',
+  async (name, version, expected) => {
+    const configuration = { buckets: [{ name: 'carts', conflict_policy: 'linearizable' }] };
+    const { code, err } = await run('restore', backup(name, { configuration }, version));
+    expect([code, err.includes('exact counters')]).toEqual([0, expected]);
+  },
+);
 
 test('reports the region that it chooses for a bucket', async () => {
   members = [{ region: 'eu' }, { region: 'us' }];

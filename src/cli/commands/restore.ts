@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { type Command, Option } from 'commander';
 import { grouped } from '../../core/coordinator/failure.ts';
+import type { AccessChange } from '../../gen/kindred/v1/access.ts';
 import type { ClusterClient } from '../client/client.ts';
 import { addConnectionOptions, type ConnectionFlags } from '../client/request-options.ts';
 import { CLIENT_EXIT } from '../exit-code.ts';
@@ -50,6 +51,7 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
   const { bucket, into, json } = flags;
   const report: RestoreReport = { buckets: [], notes: [] };
   run.whenUnknown = 'run the command again; restoring twice is safe';
+  run.whenNotApplied = 'only the last step was rejected, and anything that was restored before it remains';
   run.soFar = () => (report.buckets.length > 0 ? reportJson(report) : undefined);
   if (into !== undefined && bucket === undefined) throw new UsageError('--into requires --bucket');
   await rejectFile(directory, flags);
@@ -77,37 +79,58 @@ async function restore(run: CommandRun<RestoreFlags>, directory: string): Promis
   };
   const interrupted = run.catchInterrupt();
   let isWhole = false;
+  let unfinished = 'the restore is incomplete. It is safe to run it again';
+  let hasLinearizableCounters = false;
   try {
-    await prepare(client, directory, manifest, buckets, flags, note);
+    const planned = await prepare(client, directory, manifest, buckets, flags, note);
     for (const one of buckets) {
       if (interrupted.aborted) break;
       const target = into ?? one.name;
+      const isLinearizable = planned.some(
+        ({ name, settings }) => name === target && settings['conflict_policy'] === 'linearizable',
+      );
       const importRun = bucketImport(client, directory, one, {
         into: target,
         signal: interrupted,
+        onRecord: ({ text }) => {
+          hasLinearizableCounters ||= isLinearizable && counterPattern.test(text);
+        },
         onProgress: ({ merged }) => run.progress.show(() => `${target}: ${recordsText(merged)}`),
       });
       report.buckets.push({ bucket: one.name, into: target, totals: importRun.totals });
       await importRun.run();
     }
+    if (hasLinearizableCounters)
+      note(
+        'the backup has counters in a linearizable bucket. If they are exact counters, their writers are not restored. Client libraries register again automatically, and other clients must do so when they get WRITER_EXPIRED',
+      );
     if (bucket === undefined && !interrupted.aborted) {
       const incomplete = report.buckets.filter(({ totals }) => totals.failed > 0).map((one) => one.into);
-      for (const text of accessNotes(await restoreAccess(client, manifest, incomplete), flags)) note(text);
+      const access = await restoreAccess(client, manifest, incomplete);
+      for (const text of accessNotes(access, flags)) note(text);
+      if (access.kind === 'failed') {
+        if (incomplete.length === 0)
+          unfinished = 'all records are restored. To finish the restore, run it again with all nodes up';
+        run.whenNotApplied = `the request to add ${changesText(access.missing)} was rejected, but the restored records remain`;
+        throw access.failure;
+      }
     }
     isWhole = !interrupted.aborted;
   } finally {
     run.progress.clear();
     if (json !== true) reportBuckets(report, terminal);
+    if (interrupted.aborted) unfinished = 'interrupted. It is safe to run the restore again';
     if (!isWhole && report.buckets.length > 0)
-      run.note(
-        `interrupted. It is safe to run the restore again: ${restoreCommand(directory, flags, bucket, into)}`,
-      );
+      run.note(`${unfinished}: ${restoreCommand(directory, flags, bucket, into)}`);
   }
   if (json === true) terminal.out(`${JSON.stringify(reportJson(report))}\n`);
   return isWhole && report.buckets.every(({ totals }) => totals.failed === 0)
     ? CLIENT_EXIT.ok
     : CLIENT_EXIT.failed;
 }
+
+/** Matches an exported record that has a counter. A backup doesn't show whether the counter is exact. */
+const counterPattern = /"merged":.*"count(Up)?":"/;
 
 /** Throws UsageError, with the command to use instead, if `path` is a file. */
 async function rejectFile(path: string, flags: RestoreFlags): Promise<void> {
@@ -130,7 +153,7 @@ async function prepare(
   buckets: readonly BackupBucket[],
   flags: RestoreFlags,
   note: (text: string) => void,
-): Promise<void> {
+): Promise<readonly PlannedBucket[]> {
   const names = buckets.map(({ name }) => name);
   const planned = await planBuckets(client, manifest, names, flags.into);
   // With --into, the user has chosen the target bucket deliberately.
@@ -142,10 +165,6 @@ async function prepare(
     note(
       'this node runs release 0.2.0, so revisions and fencing tokens may repeat. Upgrade it, and restore again before clients connect',
     );
-  if (linearizable !== undefined)
-    note(
-      'restored exact counters keep their values, but not their writers. Client libraries register again automatically, and other clients must do so when they get WRITER_EXPIRED',
-    );
   const isOld = Date.now() - Date.parse(manifest.begun) > dayMs;
   for (const one of planned) {
     if (!one.exists) await createBucket(client, one);
@@ -155,6 +174,29 @@ async function prepare(
         `bucket ${one.name} already exists, and the backup is from ${manifest.begun}: keys that were deleted since then may reappear`,
       );
   }
+  return planned;
+}
+
+/** For example: `2 roles and 1 quota`. */
+function changesText(changes: readonly AccessChange[]): string {
+  const nouns = [
+    ['role', 'role', 'roles'],
+    ['identity', 'identity', 'identities'],
+    ['bucketQuota', 'quota', 'quotas'],
+  ];
+  const counts = nouns.flatMap(([kind, one, many]) => {
+    const count = changes.filter(({ change }) => change?.$case === kind).length;
+    return count === 0 ? [] : [`${grouped(count)} ${count === 1 ? one : many}`];
+  });
+  return new Intl.ListFormat('en').format(counts);
+}
+
+function restoredNotes(changes: readonly AccessChange[]): readonly string[] {
+  if (changes.length === 0) return [];
+  const advice = changes.some(({ change }) => change?.$case === 'identity')
+    ? '. Backups contain no tokens, so create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)'
+    : '';
+  return [`restored ${changesText(changes)}${advice}`];
 }
 
 function accessNotes(access: RestoredAccess, flags: RestoreFlags): readonly string[] {
@@ -169,9 +211,13 @@ function accessNotes(access: RestoredAccess, flags: RestoreFlags): readonly stri
       return [
         'roles, identities and quotas were not restored, because that requires the administer permission on all buckets',
       ];
+    case 'failed':
+      return [
+        `${changesText(access.missing)} ${access.failure.outcome === 'not-applied' ? 'could not be restored' : 'may be missing'}. Adding a cluster's first role, identity or quota requires every node to be up`,
+      ];
     case 'restored':
       return [
-        'restored roles and identities. Backups contain no tokens, so create new ones (kindred token create), and then enforce permissions (kindred access mode enforce)',
+        ...restoredNotes(access.changes),
         ...access.withheld.map(({ bucket, quota, storedBytes }) => {
           const limits = optionWords(
             { ...quota, storedBytes },

@@ -66,13 +66,17 @@ export function bucketImport(
     readonly into: string;
     readonly signal: AbortSignal;
     readonly onProgress: (totals: ImportTotals) => void;
+    readonly onRecord: (line: RecordLine) => void;
   },
 ): ImportRun {
   async function* records(): AsyncGenerator<RecordLine, void, undefined> {
     for (const { name } of files) {
       const path = join(directory, name);
       try {
-        yield* recordsOf([{ name: `${name}, `, lines: fileLines(path) }]);
+        for await (const line of recordsOf([{ name: `${name}, `, lines: fileLines(path) }])) {
+          options.onRecord(line);
+          yield line;
+        }
       } catch (error) {
         if (!(error instanceof IncompleteExport)) throw error;
         throw new UsageError(`${path} has changed since it was checked: ${error.message}`, { cause: error });
@@ -84,7 +88,13 @@ export function bucketImport(
 
 export type RestoredAccess =
   /** `withheld` lists the quotas of the incomplete buckets. */
-  | { readonly kind: 'restored'; readonly withheld: readonly BucketQuota[] }
+  | {
+      readonly kind: 'restored';
+      readonly changes: readonly AccessChange[];
+      readonly withheld: readonly BucketQuota[];
+    }
+  /** `missing` lists the changes that the cluster hasn't confirmed. */
+  | { readonly kind: 'failed'; readonly missing: readonly AccessChange[]; readonly failure: CallFailure }
   /** The cluster has everything that is in the backup. */
   | { readonly kind: 'present' }
   /** The cluster lacks something from the backup, but it has roles or identities of its own. */
@@ -96,7 +106,7 @@ const accessChangesMax = 1_000;
 
 /**
  * Restores the backup's roles, identities and quotas. Call this after importing the records, which a quota could reject or throttle.
- * For the same reason, the `incomplete` buckets don't get their quotas. Throws CallFailure.
+ * For the same reason, the `incomplete` buckets don't get their quotas.
  */
 export async function restoreAccess(
   client: ClusterClient,
@@ -105,6 +115,7 @@ export async function restoreAccess(
 ): Promise<RestoredAccess> {
   const saved = accessChanges(GetAccessResponse.fromJSON(access ?? {}));
   if (saved.size === 0) return { kind: 'present' };
+  let unconfirmed: readonly AccessChange[] = [...saved.values()].map((change) => ({ change }));
   try {
     const present = accessChanges(await client.query(AccessServiceDefinition, 'getAccess', {}));
     const missing = [...saved].filter(([name]) => !present.has(name));
@@ -118,13 +129,15 @@ export async function restoreAccess(
       else changes.push({ change });
     }
     for (let from = 0; from < changes.length; from += accessChangesMax) {
-      const request = { changes: changes.slice(from, from + accessChangesMax) };
+      unconfirmed = changes.slice(from);
+      const request = { changes: unconfirmed.slice(0, accessChangesMax) };
       await client.write((node) => node.call(AccessServiceDefinition, 'changeAccess', request));
     }
-    return { kind: 'restored', withheld };
+    return { kind: 'restored', changes, withheld };
   } catch (error) {
-    if (error instanceof CallFailure && error.code === 'PERMISSION_DENIED') return { kind: 'denied' };
-    throw error;
+    if (!(error instanceof CallFailure)) throw error;
+    if (error.code === 'PERMISSION_DENIED') return { kind: 'denied' };
+    return { kind: 'failed', missing: unconfirmed, failure: error };
   }
 }
 

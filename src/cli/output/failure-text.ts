@@ -41,6 +41,8 @@ export interface FailedCommand {
   readonly requestId?: string | undefined;
   /** The advice for an unknown outcome, for commands that don't write a key. */
   readonly whenUnknown?: string | undefined;
+  /** Replaces the statement that nothing was changed. */
+  readonly whenNotApplied?: string | undefined;
 }
 
 /** Describes the error, the outcome of the write, and what to do next. */
@@ -65,7 +67,7 @@ export function failureText(failure: CallFailure, command: FailedCommand): strin
     const what = writesKey
       ? 'nothing was written, and nothing will be written later'
       : 'the cluster is unchanged';
-    lines.push(`  outcome: NOT APPLIED: ${what}`);
+    lines.push(`  outcome: NOT APPLIED: ${command.whenNotApplied ?? what}`);
   }
   if (failure.outcome === 'unknown')
     lines.push(
