@@ -68,7 +68,7 @@ function logRecovery(store: DataStore, log: Logger, path: string): void {
     log[store.misorderedKeys > 0 ? 'warn' : 'info'](
       { repairedKeys: store.misorderedKeys },
       'checked the store for keys that could return an overwritten value in releases before 0.4.0. The node is rebuilding its ' +
-        'Merkle trees. Run kindred repair after you have upgraded every node',
+        'Merkle trees. Run kindred repair --watch after you have upgraded every node',
     );
   }
   if (store.quarantinedAt !== undefined) {
