@@ -28,6 +28,7 @@ function refilling(isEmpty: boolean) {
       env,
       log: log as unknown as Logger,
       layout: layout as unknown as ClusterLayout,
+      copyHistories: async () => true,
       copyPartitions: (_, signal) => {
         seen.copies.push(signal);
         return copied.promise;

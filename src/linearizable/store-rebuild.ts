@@ -25,6 +25,8 @@ export interface StoreRebuildDependencies {
   readonly layout: Pick<ClusterLayout, 'self' | 'map' | 'buckets' | 'placementFor' | 'onChange'>;
   /** Returns true if all partitions were copied. A newer map ends the copy early. */
   readonly copyPartitions: (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
+  /** See `HistoryCopy`. */
+  readonly copyHistories: (scope: 'owned', signal: AbortSignal) => Promise<boolean>;
   /** Returns the anti-entropy services. This is a function because they depend on this service and are created after it. */
   readonly comparing: () => {
     readonly storeCatchUp: { readonly uncompared: readonly NodeId[] };
@@ -51,6 +53,7 @@ export class StoreRebuild implements BackgroundService {
   /** True if the store was empty at startup and has not finished its copy attempts. */
   #isCopyDue: boolean;
   #copying: Promise<void> | undefined;
+  #wasAwaitingVote = false;
   #timer: Timer | undefined;
 
   constructor(
@@ -88,6 +91,9 @@ export class StoreRebuild implements BackgroundService {
 
   #followMap(): void {
     this.#timer?.cancel();
+    if (this.#wasAwaitingVote && !this.#isAwaitingVote)
+      void this.#tasks.run((signal) => this.#copyHistories(signal));
+    this.#wasAwaitingVote = this.#isAwaitingVote;
     if (!this.#isAwaitingVote) return;
     this.#timer = this.#tasks.every(compareEveryMs, () => this.#compareSoon());
     if (this.#isCopyDue) this.#copying ??= this.#tasks.run((signal) => this.#copy(signal));
@@ -103,6 +109,15 @@ export class StoreRebuild implements BackgroundService {
     } finally {
       this.#isCopyDue = false;
       this.#compareSoon();
+    }
+  }
+
+  /** Runs once the store votes, because a missing request history must not delay the return of a quorum. */
+  async #copyHistories(signal: AbortSignal): Promise<void> {
+    const { env, copyHistories } = this.#deps;
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      if (signal.aborted || (await copyHistories('owned', signal))) return;
+      await sleep(env.timers, retryMs * 2 ** attempt, signal);
     }
   }
 

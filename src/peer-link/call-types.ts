@@ -24,6 +24,7 @@ interface ReplyNames {
   voteOnMap: 'mapVote';
   readChange: 'changeProgress';
   readRange: 'recordRange';
+  readHistory: 'historyPage';
   askOwner: 'ownerAnswer';
   leadKey: 'keyLed';
   scanPartition: 'scannedPartition';

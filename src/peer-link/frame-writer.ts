@@ -112,3 +112,10 @@ export class FrameWriter {
     this.#bytes[at] = rest;
   }
 }
+
+/** Uses the generated encoder, whose extra copy is acceptable for rare or small messages. */
+export function encodedBy<Value>(codec: {
+  encode(value: Value): { finish(): Uint8Array };
+}): (frame: FrameWriter, value: Value) => void {
+  return (frame, value) => frame.content(codec.encode(value).finish());
+}

@@ -21,11 +21,13 @@ import {
   FoundWrite,
   HintKept,
   HistoryLookup,
+  HistoryPage,
   LeafEntries,
   ListLeaf,
   MapVote,
   ReadChange,
   ReadHealth,
+  ReadHistory,
   ReadRange,
   ReadTree,
   RecordRelayed,
@@ -39,7 +41,7 @@ import {
   VoteOnMap,
 } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallBody, CallName, Message, PeerCall, ReplyBody } from './call-types.ts';
-import type { FrameWriter } from './frame-writer.ts';
+import { encodedBy } from './frame-writer.ts';
 
 export type {
   BatchedCallName,
@@ -264,6 +266,20 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
     background: true,
     needsJoined: false,
   },
+  readHistory: {
+    field: 27,
+    bytesMax: ({ key, requests, after }) => key.byteLength + requests.byteLength + after.byteLength + 40,
+    write: encodedBy(ReadHistory),
+    reply: {
+      name: 'historyPage',
+      field: 27,
+      bytesMax: ({ entries, gaps, next }) =>
+        36 * entries.length + 24 * gaps.length + (next?.byteLength ?? 0) + 8,
+      write: encodedBy(HistoryPage),
+    },
+    background: true,
+    needsJoined: false,
+  },
   askOwner: {
     field: 15,
     bytesMax: ({ key, record }) => key.byteLength + record.byteLength + 80,
@@ -287,7 +303,7 @@ export const peerCalls: { readonly [Name in CallName]: PeerCall<Name> } = {
       name: 'ownerAnswer',
       field: 15,
       bytesMax: ({ record, history }) =>
-        record.byteLength + 48 + (history === undefined ? 0 : 24 * (history.gaps.length + 1)),
+        record.byteLength + 48 + (history === undefined ? 0 : 24 * (history.gaps.length + 2)),
       write: (frame, response) => {
         if (response.history !== undefined) {
           const end = frame.at;
@@ -437,11 +453,4 @@ export function messageOf(call: CallBody): Message<CallBody['value']> {
 
 export function replyMessageOf(reply: ReplyBody): Message<unknown> {
   return replies[reply.$case] as Message<unknown>;
-}
-
-/** Uses the generated encoder, whose extra copy is acceptable for rare or small messages. */
-function encodedBy<Value>(codec: {
-  encode(value: Value): { finish(): Uint8Array };
-}): (frame: FrameWriter, value: Value) => void {
-  return (frame, value) => frame.content(codec.encode(value).finish());
 }

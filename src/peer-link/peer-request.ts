@@ -31,6 +31,11 @@ export function request<Name extends CallName>(
   });
 }
 
+/** Returns true if the peer's release predates the call. Released nodes report this only through the message. */
+export function isUnsupported(failure: RequestFailure): boolean {
+  return failure.kind === 'error' && failure.error.message === 'this node does not support this kind of call';
+}
+
 /** Checks that a reply has the right type for its call. If it doesn't, the outcome of the call is unknown. */
 export function typedOutcome<Name extends CallName>(name: Name, outcome: CallOutcome): RequestOutcome<Name> {
   if (outcome.kind !== 'reply') return outcome;

@@ -90,7 +90,8 @@ export class LinearizableRecords {
     const reply = this.#replyOf(key, outcome, newest, isWanted);
     if (query.kind !== 'show' || query.recalls === undefined || reply.kind !== 'done')
       return { outcome: reply, stored };
-    return { outcome: { ...reply, history: this.#deps.requests.lookUp(key, query.recalls) }, stored };
+    const history = this.#deps.requests.lookUp(key, query.recalls, reply.stamp || reply.floor);
+    return { outcome: { ...reply, history }, stored };
   }
 
   /**
@@ -146,7 +147,7 @@ export class LinearizableRecords {
   }
 
   historyOf(key: AskedKey): OwnHistory {
-    const { pending, requests } = this.#deps;
+    const { pending, promises, requests } = this.#deps;
     return {
       has: (id) => {
         const record = this.own(key);
@@ -156,7 +157,7 @@ export class LinearizableRecords {
       show: (id) => {
         const record = decoded(pending.newest(key));
         if (record === 'damaged') return { record: undefined, history: unreadableHistory };
-        return { record, history: requests.lookUp(key, id) };
+        return { record, history: requests.lookUp(key, id, record?.stamp ?? promises.get(key).floor) };
       },
     };
   }

@@ -28,6 +28,7 @@ import { calmDisk, calmNetwork, TestWorld } from './world/test-world.ts';
 
 const nodes = ['n1', 'n2', 'n3'];
 const spare = 'n4';
+const successors = [spare, 'n5', 'n6'];
 const bucket = linearizableBucket.name;
 const key = { bucket, key: btoa('k') };
 const value = { data: btoa('v') };
@@ -49,13 +50,13 @@ class Scene {
   #down: readonly string[] = nodes;
   #writes = 0;
 
-  constructor(comparisonMs: number) {
+  constructor(comparisonMs: number, joining: readonly string[]) {
     this.cluster = new Cluster(
       this.world,
       {
         seed: 1,
-        nodes: [...nodes, spare],
-        reconfiguration: { joining: [spare], operators: [] },
+        nodes: [...nodes, ...joining],
+        reconfiguration: { joining, operators: [] },
         partitions: 8,
         network: calmNetwork,
         disk: calmDisk,
@@ -72,8 +73,12 @@ class Scene {
     this.#connections = this.cluster.connections('c1', new EventOwner('client', 4_000));
   }
 
-  static async start({ program = thisRelease, comparisonMs = 2_000 } = {}): Promise<Scene> {
-    const scene = new Scene(comparisonMs);
+  static async start({
+    program = thisRelease,
+    comparisonMs = 2_000,
+    joining = [spare],
+  } = {}): Promise<Scene> {
+    const scene = new Scene(comparisonMs, joining);
     scene.program = program;
     await scene.setDown([]);
     return scene;
@@ -109,6 +114,23 @@ class Scene {
   async evict(write = (id: string): Promise<CallResult<unknown>> => this.send(id)): Promise<void> {
     const writes = Array.from({ length: requestsMax * 2 + 8 }, () => write(`other-${this.#writes++}`));
     for (const each of writes) expect(await this.succeed(each)).toMatchObject(applied);
+  }
+
+  /** Replaces all nodes in one plan, and calls `meanwhile` repeatedly until the change is complete. */
+  async replaceAll(meanwhile?: () => Promise<void>): Promise<void> {
+    const { client, cluster, world } = this;
+    for (const node of successors) cluster.turnOn(node);
+    await world.pass(6_000);
+    const replace = nodes.map((oldId, at) => ({ oldId, newId: successors[at] as string }));
+    const { plan } = await this.succeed(client.planChange(PlanChangeRequest.create({ replace }), call));
+    await this.succeed(client.applyChange({ planId: plan?.id ?? '' }, call));
+    for (let step = 0; step < 200 && cluster.maps.members.includes('n1'); step++) {
+      await meanwhile?.();
+      await world.pass(200);
+    }
+    await world.pass(10_000);
+    expect(cluster.maps.members).toEqual(successors);
+    this.#down = nodes;
   }
 
   async read() {
@@ -211,6 +233,88 @@ test('retries keep working while a node is replaced, and if another one then fai
   await scene.setDown(['n1']);
   await scene.evict();
   expect(await scene.put('late')).toMatchObject(replayed);
+});
+
+test.for([1, 32, 40])(
+  'prompt retries succeed on a key that got its first %i writes during a restart',
+  async (writes) => {
+    const scene = await Scene.start({ comparisonMs: 600_000 });
+    await scene.setDown(['n1']);
+    for (let write = 0; write < writes; write++) await scene.put(`first-${write}`);
+    for (const node of ['n2', 'n3', 'n1']) {
+      await scene.setDown([node]);
+      await scene.evict();
+    }
+  },
+);
+
+test.for(['an idle', 'a busy'])(
+  'retries keep working after all replicas of %s key have moved',
+  async (kind) => {
+    const scene = await Scene.start({ joining: successors });
+    // No single replica has the whole history.
+    for (const node of nodes) {
+      await scene.setDown([node]);
+      await scene.put(node);
+      await scene.evict();
+      await scene.setDown([]);
+    }
+    const ids = ['n3'];
+    await scene.evict();
+    await scene.replaceAll(async () => {
+      if (kind === 'an idle') return;
+      const id = `during-${ids.length}`;
+      ids.push(id);
+      await scene.put(id);
+      await scene.evict();
+    });
+    await scene.evict();
+    const before = await scene.read();
+    for (const id of nodes) await scene.world.outcome(scene.send(id));
+    for (const id of ids) expect(await scene.put(id), id).toMatchObject(replayed);
+    expect(await scene.read()).toEqual(before);
+  },
+);
+
+test('prompt retries succeed after all replicas have moved off 0.3.0 nodes', { tags: 'slow' }, async () => {
+  const program = await releasedProgram(releaseCommits['0.3.0']);
+  const scene = await Scene.start({ program, joining: successors });
+  scene.program = thisRelease;
+  await scene.evict();
+  await scene.replaceAll();
+  await scene.evict();
+});
+
+test('retries keep working after every store has been rebuilt', async () => {
+  const scene = await Scene.start();
+  await scene.put('late');
+  await scene.evict();
+  for (const node of nodes) {
+    await scene.setDown([node]);
+    scene.cluster.wipe(node);
+    await scene.setDown([]);
+    await scene.world.pass(15_000);
+  }
+  await scene.evict();
+  expect(await scene.put('late')).toMatchObject(replayed);
+});
+
+test('retries keep working after the only replica has moved', async () => {
+  const scene = await Scene.start({ joining: successors });
+  const settings = { conflict_policy: 'linearizable', replication: '1' };
+  await scene.succeed(
+    scene.client.createBucket(CreateBucketRequest.fromJSON({ name: 'single', settings }), call),
+  );
+  const put = (id: string) =>
+    scene.client.put(
+      PutRequest.fromJSON({ key: { ...key, bucket: 'single' }, value, options: optionsOf(id) }),
+      call,
+    );
+  await scene.succeed(put('late'));
+  await scene.evict(put);
+  await scene.replaceAll();
+  await scene.evict(put);
+  expect(await scene.succeed(put('late'))).toMatchObject(replayed);
 });
 
 test('a retry fails with REQUEST_FORGOTTEN if no reachable replica has a complete history', async () => {

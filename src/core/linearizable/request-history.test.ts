@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
 import { withRequest } from './applied-requests.ts';
+import { offerHistory } from './history-copy.ts';
 import { absentSince, type LinearizableRecord } from './linearizable-record.ts';
 import { type HistoryGap, historyChange, recallRequest, type ShownHistory } from './request-history.ts';
 import { stampOf } from './stamp.ts';
@@ -26,12 +27,12 @@ test.for([
   [
     'a skipped ballot',
     written(1, 2, later),
-    written(3, later + 1, later + 2, later + 3),
+    written(3, stampOf(2, 1), stampOf(2, 2), stampOf(2, 3)),
     [2],
-    gap(2, later + 1),
+    gap(2, stampOf(2, 1)),
   ],
   ['a discarded write', written(1, 2, 3), written(1, 2, 9), [], gap(3, 3)],
-  ['a copy to a new replica', undefined, written(1, 2, 3), [], gap(0, 3)],
+  ['a copy to a new replica', undefined, written(1, 2, 3), [], gap(0, 1)],
   ['a repair', 'damaged', written(1), [], gap(0, 1)],
   ['a collected tombstone', written(1, 2, 3), undefined, [2, 3], undefined],
 ] as const)('the history records %s', ([, before, after, evicted, expectedGap]) => {
@@ -44,6 +45,16 @@ test('the gaps of a rolling restart do not overlap', () => {
   const first = historyChange(written(1, 2, 3), written(7, 8, 9), requestsMax);
   const second = historyChange(written(6, 7, 8), written(12, 13, 14), requestsMax);
   expect([first.gap, second.gap]).toEqual([gap(3, 7), gap(8, 12)]);
+});
+
+test.for([
+  ['has the same record', written(1, 2, 3, 4, 5), [], 5],
+  ['is far ahead in the same ballot', written(7, 8, 9), [], 5],
+  ['is on another chain', written(2, later, later + 1, later + 2), [], undefined],
+  ['has a later gap', written(1, 2, 3, 4, 5), [gap(3, 3)], undefined],
+] as const)('a copy confirms only requests that were kept, if the source %s', ([, source, gaps, keptAt]) => {
+  const { convert } = offerHistory(source, gaps, written(3, 4, 5), requestsMax);
+  expect(convert({ ...markOf(2), stamp: 2 }).keptAt).toBe(keptAt);
 });
 
 const record = written(1, 2, 3, 4, 5, 6, 7, 8);

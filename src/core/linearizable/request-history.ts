@@ -36,9 +36,14 @@ export interface HistoryGap {
   readonly isExpired: boolean;
 }
 
+export interface HistoryEntry extends AppliedRequest {
+  /** For a copied entry, the version number of a later request that is known to build on it. Earlier gaps cast no doubt on it. */
+  readonly keptAt?: number | undefined;
+}
+
 /** The result of looking up a request ID in one acceptor's history of a key. */
 export interface HistoryLookup {
-  readonly found: Pick<AppliedRequest, 'body' | 'stamp'> | undefined;
+  readonly found: Omit<HistoryEntry, 'id'> | undefined;
   readonly gaps: readonly HistoryGap[];
 }
 
@@ -72,10 +77,11 @@ export function historyChange(
   after: LinearizableRecord | undefined,
   requestsMax: number,
 ): HistoryChange {
-  if (before === undefined || before === 'damaged') {
+  if (before === 'damaged') return { evicted: [], gap: after && gapOf(0, after.stamp) };
+  if (before === undefined) {
     // Only a full list can have evicted anything. In any other list, `forgotten` is just the partition's revision floor.
-    const hasGap = after !== undefined && (before === 'damaged' || isFull(after.requests, requestsMax));
-    return { evicted: [], gap: hasGap ? gapOf(0, after.stamp) : undefined };
+    const hasGap = after !== undefined && isFull(after.requests, requestsMax);
+    return { evicted: [], gap: hasGap ? gapOf(0, after.forgotten) : undefined };
   }
   if (after === undefined) return { evicted: requestsUpTo(before.requests, before.stamp), gap: undefined };
   const newest = newestRequestStamp(before.requests) ?? before.forgotten;
@@ -83,9 +89,10 @@ export function historyChange(
   if (!reaches(before, after.forgotten) && !reaches(after, before.forgotten)) {
     // Start the gap as late as possible, or the gaps of a rolling restart would overlap. The writes of one ballot form a single
     // chain, so the old record lacks none of them. Between two ballots, it may lack writes that a later leader has adopted.
-    const evicted = requestsUpTo(before.requests, after.forgotten).filter(
-      ({ stamp }) => roundOf(stamp) === roundOf(before.forgotten),
-    );
+    // That can't happen before a ballot from which either record has evicted a request (see `mayEvict`).
+    const rounds = [roundOf(before.forgotten), roundOf(after.forgotten)];
+    const listed = requestsUpTo(before.requests, after.forgotten);
+    const evicted = listed.slice(0, listed.findLastIndex(({ stamp }) => rounds.includes(roundOf(stamp))) + 1);
     const covered = evicted.at(-1)?.stamp ?? Math.min(before.forgotten, after.forgotten);
     return { evicted, gap: gapOf(covered, Math.max(newest, after.forgotten)) };
   }
@@ -112,7 +119,7 @@ export function recallRequest(
       const { stamp, body } = found;
       // A leader builds on all its own writes, so nothing from its ballot has been discarded.
       const doubts = roundOf(record?.stamp ?? 0) === round ? recorded : gaps;
-      const isKept = roundOf(stamp) === round || doubts.every(({ upTo }) => upTo < stamp);
+      const isKept = roundOf(stamp) === round || isPastGaps(found, doubts);
       if (isKept && stamp <= state.forgotten)
         return body === mark.body ? { kind: 'applied', stamp } : { kind: 'other-body' };
       isInDoubt = true;
@@ -128,8 +135,16 @@ export function isConclusive({ kind }: RecalledRequest): boolean {
   return kind !== 'unknown' && kind !== 'unseen-recently';
 }
 
+/** Returns true if the request can't have been discarded in any of the gaps. */
+export function isPastGaps(
+  { stamp, keptAt = stamp }: Omit<HistoryEntry, 'id'>,
+  gaps: readonly HistoryGap[],
+): boolean {
+  return gaps.every(({ upTo }) => upTo < keptAt);
+}
+
 /** Returns true if the record provably builds on the request with this version number. */
-function reaches({ requests, forgotten }: LinearizableRecord, stamp: number): boolean {
+export function reaches({ requests, forgotten }: LinearizableRecord, stamp: number): boolean {
   return stamp === forgotten || hasRequestAt(requests, stamp);
 }
 
@@ -137,7 +152,7 @@ function gapOf(after: number, upTo: number): HistoryGap {
   return { after, upTo, isExpired: false };
 }
 
-function overlap(one: HistoryGap, other: HistoryGap): HistoryGap[] {
+export function overlap(one: HistoryGap, other: HistoryGap): HistoryGap[] {
   const after = Math.max(one.after, other.after);
   const upTo = Math.min(one.upTo, other.upTo);
   return after < upTo ? [{ after, upTo, isExpired: one.isExpired || other.isExpired }] : [];

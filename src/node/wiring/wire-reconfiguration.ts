@@ -3,7 +3,7 @@
 import type { Config } from '../../config/config.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { WaitingNodes } from '../../reconfiguration/cluster-map/waiting-nodes.ts';
-import { ChangePart } from '../../reconfiguration/rebalance/change-part.ts';
+import { ChangePart, type ChangePartDependencies } from '../../reconfiguration/rebalance/change-part.ts';
 import { DroppedBuckets } from '../../reconfiguration/rebalance/dropped-buckets.ts';
 import { type CopyPartitions, PartitionCopy } from '../../reconfiguration/rebalance/partition-copy.ts';
 import { UnownedRecords } from '../../reconfiguration/rebalance/unowned-records.ts';
@@ -31,6 +31,7 @@ export function wireReconfiguration(
     readonly peers: Peers;
     readonly antiEntropy: AntiEntropy;
     readonly copyPartitions: CopyPartitions;
+    readonly copyHistories: ChangePartDependencies['copyHistories'];
     readonly replay: HintReplay;
     /** See `StoreCatchUp`. */
     readonly isLevel: () => boolean;

@@ -16,6 +16,8 @@ import { HotSpots } from '../../core/traffic/hot-spots.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
 import type { Service } from '../../grpc-server/service.ts';
+import { historyCalls } from '../../linearizable/history-calls.ts';
+import { HistoryCopy } from '../../linearizable/history-copy.ts';
 import { StoreRebuild } from '../../linearizable/store-rebuild.ts';
 import type { Peers } from '../../membership/peers.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
@@ -100,10 +102,13 @@ export async function wireNode(
   const relay = wireRelay(foundation, replica, { peers, hints: hints.writes, coordinator });
   const replay = replayHints(foundation, { hints: replica.store.hints, peers, local, coordinator }, config);
   const copyPartitions = wirePartitionCopy(foundation, { replica, peers }, config);
+  const histories = { layout, store, peers, acceptor: replica.acceptor };
+  const copyHistories = (scope: 'incoming' | 'owned', signal: AbortSignal): Promise<boolean> =>
+    new HistoryCopy(histories, signal).run(scope);
   const opened = { replicaId: store.identity.replicaId, isEmpty: await store.records.isEmpty() };
   replica.emptyStore.open(opened);
   const storeRebuild = new StoreRebuild(
-    { env, log, layout, copyPartitions, comparing: () => antiEntropy },
+    { env, log, layout, copyPartitions, copyHistories, comparing: () => antiEntropy },
     opened,
   );
   const paxos = wireLinearizable(
@@ -123,7 +128,7 @@ export async function wireNode(
   const comparing = { replica, peers, storeRebuild, startedAtMicros, ...hooks };
   const antiEntropy: AntiEntropyParts = wireAntiEntropy(foundation, comparing, config);
   const isLevel = (): boolean => antiEntropy.storeCatchUp.isLevel;
-  const rebalancing = { ...antiEntropy, replica, peers, copyPartitions, replay, isLevel };
+  const rebalancing = { ...antiEntropy, replica, peers, copyPartitions, copyHistories, replay, isLevel };
   changing = wireReconfiguration(foundation, rebalancing, config);
   const reportIncident = incidentsOf(foundation);
   const tokens = new ContextTokens(new TextEncoder().encode(config.cluster.id), digest64, crc32);
@@ -146,6 +151,7 @@ export async function wireNode(
     ...changing.reconfiguration.calls,
     ...rangeCalls({ layout, records: store.records }),
     ...linearizableCalls(foundation, replica, { ...paxos, storeRebuild }, keyValue),
+    ...historyCalls(histories),
     ...scanCalls,
     ...forwardedCalls(env.clock, keyValue),
   };

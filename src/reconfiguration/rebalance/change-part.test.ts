@@ -54,6 +54,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     log: silentLogger(),
     layout: layout as unknown as ClusterLayout,
     store: { identity: identity as unknown as IdentityStore, flush: async () => void did.push('flush') },
+    copyHistories: async () => true,
     copyPartitions: async ({ missing, counts, ownersOf }) => {
       sources.push(...ownersOf(partitionId(5)));
       did.push(`copy ${[...missing].join()}`);

@@ -3,7 +3,7 @@
  * - Copy: a new replica copies its partitions and runs one anti-entropy exchange with the old replicas. Every member replays its
  *   hints for the keys that are moving.
  * - Joint: every new replica runs an exchange with every old replica. Only exchanges that started under the current map count. New
- *   hints are replayed too.
+ *   hints are replayed too, and new replicas copy the request histories of linearizable keys.
  * - Cleanup: a former replica transfers any remaining writes (late-writes.ts) and drops the data that it no longer owns. The change
  *   waits for this, because a leftover value could reappear if the node regains the key after its tombstone is collected.
  */
@@ -60,6 +60,8 @@ export interface ChangePartDependencies {
   /** See `HintTransfer`. */
   readonly hints: { waitsFor(signal: AbortSignal): Promise<NodeId | undefined> };
   readonly copyPartitions: CopyPartitions;
+  /** See `HistoryCopy`. */
+  readonly copyHistories: (scope: 'incoming', signal: AbortSignal) => Promise<boolean>;
   readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
   /** Returns the newest epoch up to which none of this store's writes are still waiting in hints. See `SettledStore`. */
   readonly settledEpoch: () => Promise<number>;
@@ -177,6 +179,10 @@ export class ChangePart implements BackgroundService {
     if (target !== undefined) {
       this.#waitsFor = `replaying hints for ${target}`;
       return false;
+    }
+    if (step === 'both') {
+      this.#waitsFor = 'copying the request IDs of linearizable keys';
+      if (!(await this.#deps.copyHistories('incoming', signal))) return false;
     }
     await this.#flush();
     if (signal.aborted) return false;

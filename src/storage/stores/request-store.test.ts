@@ -46,7 +46,10 @@ test('keeps a request until the next generation is both full and older than the 
     add(store, stamp);
   }
   expect(store.has(place, idOf(1))).toBe(true);
-  expect((await open()).lookUp(place, idOf(1))).toEqual({ found: { body: 0xffff_ffff, stamp: 1 }, gaps: [] });
+  expect((await open()).lookUp(place, idOf(1), 9_000)).toEqual({
+    found: { body: 0xffff_ffff, stamp: 1 },
+    gaps: [],
+  });
   add(store, 2_003);
   expect([1, 2_001, 2_003].map((stamp) => store.has(place, idOf(stamp)))).toEqual([false, true, true]);
   await expect.poll(keys).toHaveLength(4);
@@ -60,7 +63,7 @@ test('merges the oldest gaps, and expires a gap after the retry window', async (
     store.add(place, { evicted: [], gap: gapAt(at * 10) });
   }
   running.ms = retryWindowMs + 2;
-  const { gaps } = (await open()).lookUp(place, idOf(1));
+  const { gaps } = (await open()).lookUp(place, idOf(1), 9_000);
   expect(gaps.slice(0, 2)).toEqual([{ after: 0, upTo: 11, isExpired: true }, gapAt(20)]);
 });
 
@@ -70,7 +73,37 @@ test('does not mistake a corrupt entry for a missing one', async () => {
   await open();
   for (const key of await keys())
     await engine.write([{ kind: 'put', key, value: new Uint8Array(9) }], { sync: true });
-  expect((await open()).lookUp(place, idOf(1))).toBe(unreadableHistory);
+  expect((await open()).lookUp(place, idOf(1), 9_000)).toBe(unreadableHistory);
+});
+
+test('replaces a corrupt list of gaps with one gap that expires', async () => {
+  const { engine, running, open, keys } = newDisk();
+  (await open()).add(place, { evicted: [], gap: gapAt(1) });
+  await open();
+  for (const key of await keys())
+    await engine.write([{ kind: 'put', key, value: new Uint8Array(9) }], { sync: true });
+  expect((await open()).lookUp(place, idOf(1), 50).gaps).toMatchObject([{ after: 0, isExpired: false }]);
+  running.ms += retryWindowMs + 1;
+  expect((await open()).lookUp(place, idOf(1), 60).gaps).toEqual([{ after: 0, upTo: 50, isExpired: true }]);
+});
+
+test('lists one key in pages, across generations and including queued entries', async () => {
+  const { running, open } = newDisk();
+  const store = await open();
+  const stamps = Array.from({ length: 2_100 }, (_, at) => at + 1);
+  for (const stamp of stamps) {
+    if (stamp === 1_500) running.ms += retryWindowMs + 1;
+    add(store, stamp);
+  }
+  store.add(place, { evicted: [], gap: gapAt(1) });
+  add(store, 9_000, placeOf('other'));
+  const pages: number[][] = [];
+  for (let after: Uint8Array | undefined = new Uint8Array(0); after !== undefined; ) {
+    const { entries, next } = await store.page(place, after);
+    pages.push(entries.map(({ stamp }) => stamp));
+    after = next;
+  }
+  expect([pages.length, pages.flat()]).toEqual([3, stamps]);
 });
 
 test('forgets only the given buckets and partitions', async () => {

@@ -6,7 +6,7 @@
  *
  *   0x09                                     -> the current generation, its start time and its number of entries
  *   0x09, generation (4 bytes), key          -> `after`, `upTo` and the time of each of the key's gaps
- *   0x09, generation (4 bytes), key, ID hash -> the request's body checksum and version number
+ *   0x09, generation (4 bytes), key, ID hash -> the request's body checksum, version number and optional `keptAt`
  *
  * Numbers are big-endian in engine keys and varints in values. Times are running times.
  */
@@ -14,11 +14,14 @@
 import { ByteReader, ByteWriter, varintLength } from '../../core/binary.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { idLength } from '../../core/linearizable/applied-requests.ts';
 import type { AskedKey } from '../../core/linearizable/owner-query.ts';
 import {
   type HistoryChange,
+  type HistoryEntry,
   type HistoryGap,
   type HistoryLookup,
+  overlap,
   retryWindowMs,
   unreadableHistory,
 } from '../../core/linearizable/request-history.ts';
@@ -76,6 +79,7 @@ export class RequestStore {
   #generation: number;
   #startedMs: number;
   #entries: number;
+  #lastWrite: Promise<void> | undefined;
   #cleanup: Promise<void> = Promise.resolve();
   #onCleanupError: ((error: unknown) => void) | undefined;
 
@@ -100,21 +104,74 @@ export class RequestStore {
     return this.#find(place, id) !== undefined;
   }
 
-  /** Throws EngineError. */
-  lookUp(place: Place, id: Uint8Array): HistoryLookup {
+  /** `stamp` is the key's current version number. Throws EngineError. */
+  lookUp(place: Place, id: Uint8Array, stamp: number): HistoryLookup {
     const entry = this.#find(place, id);
+    if (entry === 'damaged') return unreadableHistory;
+    return { found: entry && requestOf(entry), gaps: this.gaps(place, stamp) };
+  }
+
+  /** Replaces a corrupt list with one gap up to `stamp`, the key's current version number, so that it expires. Throws EngineError. */
+  gaps(place: Place, stamp: number): HistoryGap[] {
+    const nowMs = this.#deps.running.now();
+    let gaps = this.#gapsOf(place);
+    if (gaps === 'damaged') {
+      gaps = [[0, stamp, nowMs]];
+      this.#putGaps(place, gaps);
+    }
+    return gaps.map(([after, upTo, atMs]) => ({ after, upTo, isExpired: atMs < nowMs - retryWindowMs }));
+  }
+
+  /** Lists a key's requests. `after` is empty, or the previous page's `next`. A corrupt entry has version number 0. */
+  async page(place: Place, after: Uint8Array): Promise<{ entries: HistoryEntry[]; next?: Uint8Array }> {
+    await this.#lastWrite;
+    const entries: HistoryEntry[] = [];
+    for (let generation = Math.max(0, this.#generation - 1); generation <= this.#generation; generation++) {
+      const start = entryKey(generation, place, noId);
+      const from = Uint8Array.of(...(start.compare(after) > 0 ? start : after), 0);
+      const to = entryKey(generation, place, new Uint8Array(idLength + 1).fill(0xff));
+      if (to.compare(from) <= 0) continue;
+      for await (const [key, value] of this.#deps.engine.entries({ from, to, limit: pageEntries })) {
+        const numbers = this.#decode(key, value);
+        entries.push({
+          id: key.subarray(start.length),
+          ...requestOf(numbers === 'damaged' ? [0, 0] : numbers),
+        });
+        if (entries.length === pageEntries) return { entries, next: key };
+      }
+    }
+    return { entries };
+  }
+
+  /** Stores another acceptor's entries, unless the local ones say more. Resolves when they are durable. */
+  async adopt(place: Place, entries: readonly HistoryEntry[]): Promise<void> {
+    for (const { id, body, stamp, keptAt } of entries) {
+      const numbers = this.#find(place, id);
+      const own = numbers === undefined || numbers === 'damaged' ? undefined : requestOf(numbers);
+      if (own !== undefined && (own.keptAt ?? own.stamp) >= (keptAt ?? stamp)) continue;
+      if (own === undefined || own.stamp <= stamp)
+        this.#append(place, id, keptAt === undefined ? [body, stamp] : [body, stamp, keptAt]);
+    }
+    await this.#lastWrite;
+  }
+
+  /** Shrinks the `filled` gaps to their overlap with `uncovered`. Call this after `adopt`. Throws EngineError. */
+  narrow(place: Place, filled: readonly HistoryGap[], uncovered: readonly HistoryGap[]): void {
     const gaps = this.#gapsOf(place);
-    if (entry === 'damaged' || gaps === 'damaged') return unreadableHistory;
-    const expiredMs = this.#deps.running.now() - retryWindowMs;
-    return {
-      found: entry && { body: entry[0] as number, stamp: entry[1] as number },
-      gaps: gaps.map(([after, upTo, atMs]) => ({ after, upTo, isExpired: atMs < expiredMs })),
-    };
+    if (gaps === 'damaged') return;
+    const left = gaps.flatMap(([after, upTo, atMs]): StoredGap[] => {
+      const gap = filled.find((each) => each.after === after && each.upTo === upTo);
+      if (gap === undefined) return [[after, upTo, atMs]];
+      return uncovered.flatMap((other) => overlap(gap, other)).map((part) => [part.after, part.upTo, atMs]);
+    });
+    // An empty gap remains, because the entries before it may still have been discarded.
+    const end = Math.max(0, ...filled.map(({ upTo }) => upTo));
+    this.#putGaps(place, [...left, [end, end, 0]]);
   }
 
   /** Queues a change. Call this before queueing the record, so that the change is durable first. Throws EngineError. */
   add(place: Place, { evicted, gap }: HistoryChange): void {
-    if (gap !== undefined) this.#append(place, noId, this.#withGap(place, gap).flat());
+    if (gap !== undefined) this.#putGaps(place, this.#withGap(place, gap));
     for (const { id, body, stamp } of evicted) this.#append(place, id, [body, stamp]);
   }
 
@@ -154,12 +211,15 @@ export class RequestStore {
   #withGap(place: Place, { after, upTo }: HistoryGap): StoredGap[] {
     const nowMs = this.#deps.running.now();
     const gaps = this.#gapsOf(place);
-    if (gaps === 'damaged') return [[0, upTo, nowMs]];
-    if (gaps.length >= gapsMax) {
+    return gaps === 'damaged' ? [[0, upTo, nowMs]] : [...gaps, [after, upTo, nowMs]];
+  }
+
+  #putGaps(place: Place, gaps: StoredGap[]): void {
+    while (gaps.length > gapsMax) {
       const [one, other] = gaps.splice(0, 2) as [StoredGap, StoredGap];
       gaps.unshift([Math.min(one[0], other[0]), Math.max(one[1], other[1]), Math.max(one[2], other[2])]);
     }
-    return [...gaps, [after, upTo, nowMs]];
+    this.#append(place, noId, gaps.flat());
   }
 
   #find(place: Place, id: Uint8Array): readonly number[] | 'damaged' | undefined {
@@ -188,7 +248,10 @@ export class RequestStore {
     const queued = this.#queued.get(key.toString('latin1'));
     if (queued !== undefined) return queued.numbers;
     const value = this.#deps.engine.get(key);
-    if (value === undefined) return undefined;
+    return value && this.#decode(key, value);
+  }
+
+  #decode(key: Uint8Array, value: Uint8Array): readonly number[] | 'damaged' {
     const payload = openValue(this.#deps.crc32, key, value);
     if (payload === undefined) return 'damaged';
     const reader = new ByteReader(payload);
@@ -204,7 +267,8 @@ export class RequestStore {
     const entry = { name: key.toString('latin1'), numbers };
     this.#queued.set(entry.name, entry);
     const value = sealValue(crc32, key, writer.bytes);
-    this.#writes.add(commit.write({ kind: 'put', key, value }, { sync: true }), entry);
+    this.#lastWrite = commit.write({ kind: 'put', key, value }, { sync: true });
+    this.#writes.add(this.#lastWrite, entry);
   }
 
   /** Works in pages, so that it neither delays other writes nor keeps an iterator open. */
@@ -222,6 +286,10 @@ export class RequestStore {
       from = Uint8Array.of(...(keys.at(-1) as Uint8Array), 0);
     }
   }
+}
+
+function requestOf([body, stamp, keptAt]: readonly number[]): Omit<HistoryEntry, 'id'> {
+  return { body: body as number, stamp: stamp as number, keptAt };
 }
 
 function generationKey(generation: number): Uint8Array {

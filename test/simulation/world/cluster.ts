@@ -292,6 +292,11 @@ export class Cluster {
     this.#process(node).crash(how, 3_600_000_000);
   }
 
+  /** Erases the disk of a node that is down. */
+  wipe(node: string): void {
+    this.#process(node).disk.wipe();
+  }
+
   start(node: string): void {
     this.#process(node).startNow();
   }

@@ -166,6 +166,8 @@ function verbOf(call: ReplicaCall['call']): string {
       return `barrier step ${call.value.step}`;
     case 'readHealth':
       return 'read health';
+    case 'readHistory':
+      return 'read request history';
     case 'readRange':
       return `read range of partition ${call.value.partition}`;
     case 'scanPartition':
@@ -234,6 +236,8 @@ function resultOf(reply: ReplicaReply['reply']): string {
       return 'health';
     case 'changeProgress':
       return reply.value.done ? 'change done' : `change waits: ${reply.value.waitsFor}`;
+    case 'historyPage':
+      return 'request history';
     case 'recordRange':
       return `${reply.value.entries.length} records`;
     case 'scannedPartition':

@@ -297,6 +297,9 @@ export interface ReplicaCall {
     | //
     /** Runs or polls one step of a failover barrier. */
     { $case: "barrierStep"; value: BarrierStep }
+    | //
+    /** Returns a page of a linearizable key's request history. Releases before 0.4.0 don't support it. */
+    { $case: "readHistory"; value: ReadHistory }
     | undefined;
   /** The span that made this call. It is set only if the request is sampled. */
   trace?: TraceContext | undefined;
@@ -675,6 +678,9 @@ export interface ReplicaReply {
     | //
     /** The reply to BarrierStep. */
     { $case: "barrierProgress"; value: BarrierProgress }
+    | //
+    /** The reply to ReadHistory. */
+    { $case: "historyPage"; value: HistoryPage }
     | undefined;
 }
 
@@ -984,6 +990,8 @@ export interface HistoryLookup_Request {
   body: number;
   /** The version that the request created. */
   stamp: number;
+  /** The version of a later request that is known to build on this one. */
+  keptAt?: number | undefined;
 }
 
 /** A range of versions whose requests the acceptor may have missed. */
@@ -994,6 +1002,42 @@ export interface HistoryLookup_Gap {
   upTo: number;
   /** Whether the gap is older than the retry window. */
   isExpired: boolean;
+}
+
+/** Reads a key's request history on behalf of a new or rebuilt acceptor. */
+export interface ReadHistory {
+  /** The encoded (bucket, key). */
+  key: Uint8Array;
+  /** The version of the caller's record. */
+  stamp: number;
+  /** The encoded request list of the caller's record. */
+  requests: Uint8Array;
+  /** The newest version whose request may have been evicted from that list. */
+  forgotten: number;
+  /** The previous page's `next`, or empty for the first page. */
+  after: Uint8Array;
+}
+
+/** The result of ReadHistory. */
+export interface HistoryPage {
+  /** The requests. */
+  entries: HistoryPage_Entry[];
+  /** The versions that the history doesn't cover. The gaps of all pages apply. */
+  gaps: HistoryLookup_Gap[];
+  /** The position of the next page, if there is one. */
+  next?: Uint8Array | undefined;
+}
+
+/** A request that was evicted from the key's record. */
+export interface HistoryPage_Entry {
+  /** The 8-byte hash of the request ID. */
+  id: Uint8Array;
+  /** The checksum of the request's body. */
+  body: number;
+  /** The version that the request created, or 0 if the entry is corrupt. */
+  stamp: number;
+  /** The version of the newest request in the caller's record, if that record is known to build on this request. */
+  keptAt?: number | undefined;
 }
 
 /** The result of LeadKey. */
@@ -2784,6 +2828,9 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "barrierStep":
         BarrierStep.encode(message.call.value, writer.uint32(210).fork()).join();
         break;
+      case "readHistory":
+        ReadHistory.encode(message.call.value, writer.uint32(218).fork()).join();
+        break;
     }
     if (message.trace !== undefined) {
       TraceContext.encode(message.trace, writer.uint32(802).fork()).join();
@@ -2972,6 +3019,14 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
             message.call = { $case: "barrierStep", value: BarrierStep.decode(reader, reader.uint32()) };
             continue;
           }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.call = { $case: "readHistory", value: ReadHistory.decode(reader, reader.uint32()) };
+            continue;
+          }
           case 100: {
             if (tag !== 802) {
               break;
@@ -3066,6 +3121,10 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
         ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrierStep) }
         : isSet(object.barrier_step)
         ? { $case: "barrierStep", value: BarrierStep.fromJSON(object.barrier_step) }
+        : isSet(object.readHistory)
+        ? { $case: "readHistory", value: ReadHistory.fromJSON(object.readHistory) }
+        : isSet(object.read_history)
+        ? { $case: "readHistory", value: ReadHistory.fromJSON(object.read_history) }
         : undefined,
       trace: isSet(object.trace) ? TraceContext.fromJSON(object.trace) : undefined,
     };
@@ -3117,6 +3176,8 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       obj.relay = RelayRecord.toJSON(message.call.value);
     } else if (message.call?.$case === "barrierStep") {
       obj.barrierStep = BarrierStep.toJSON(message.call.value);
+    } else if (message.call?.$case === "readHistory") {
+      obj.readHistory = ReadHistory.toJSON(message.call.value);
     }
     if (message.trace !== undefined) {
       obj.trace = TraceContext.toJSON(message.trace);
@@ -3243,6 +3304,12 @@ export const ReplicaCall: MessageFns<ReplicaCall> = {
       case "barrierStep": {
         if (object.call?.value !== undefined && object.call?.value !== null) {
           message.call = { $case: "barrierStep", value: BarrierStep.fromPartial(object.call.value) };
+        }
+        break;
+      }
+      case "readHistory": {
+        if (object.call?.value !== undefined && object.call?.value !== null) {
+          message.call = { $case: "readHistory", value: ReadHistory.fromPartial(object.call.value) };
         }
         break;
       }
@@ -5369,6 +5436,9 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "barrierProgress":
         BarrierProgress.encode(message.reply.value, writer.uint32(210).fork()).join();
         break;
+      case "historyPage":
+        HistoryPage.encode(message.reply.value, writer.uint32(218).fork()).join();
+        break;
     }
     return writer;
   },
@@ -5554,6 +5624,14 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
             message.reply = { $case: "barrierProgress", value: BarrierProgress.decode(reader, reader.uint32()) };
             continue;
           }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.reply = { $case: "historyPage", value: HistoryPage.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5639,6 +5717,10 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
         ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrierProgress) }
         : isSet(object.barrier_progress)
         ? { $case: "barrierProgress", value: BarrierProgress.fromJSON(object.barrier_progress) }
+        : isSet(object.historyPage)
+        ? { $case: "historyPage", value: HistoryPage.fromJSON(object.historyPage) }
+        : isSet(object.history_page)
+        ? { $case: "historyPage", value: HistoryPage.fromJSON(object.history_page) }
         : undefined,
     };
   },
@@ -5688,6 +5770,8 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       obj.relayed = RecordRelayed.toJSON(message.reply.value);
     } else if (message.reply?.$case === "barrierProgress") {
       obj.barrierProgress = BarrierProgress.toJSON(message.reply.value);
+    } else if (message.reply?.$case === "historyPage") {
+      obj.historyPage = HistoryPage.toJSON(message.reply.value);
     }
     return obj;
   },
@@ -5816,6 +5900,12 @@ export const ReplicaReply: MessageFns<ReplicaReply> = {
       case "barrierProgress": {
         if (object.reply?.value !== undefined && object.reply?.value !== null) {
           message.reply = { $case: "barrierProgress", value: BarrierProgress.fromPartial(object.reply.value) };
+        }
+        break;
+      }
+      case "historyPage": {
+        if (object.reply?.value !== undefined && object.reply?.value !== null) {
+          message.reply = { $case: "historyPage", value: HistoryPage.fromPartial(object.reply.value) };
         }
         break;
       }
@@ -6703,7 +6793,7 @@ export const HistoryLookup: MessageFns<HistoryLookup> = {
 };
 
 function createBaseHistoryLookup_Request(): HistoryLookup_Request {
-  return { body: 0, stamp: 0 };
+  return { body: 0, stamp: 0, keptAt: undefined };
 }
 
 export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
@@ -6713,6 +6803,9 @@ export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
     }
     if (message.stamp !== 0) {
       writer.uint32(17).fixed64(message.stamp);
+    }
+    if (message.keptAt !== undefined) {
+      writer.uint32(25).fixed64(message.keptAt);
     }
     return writer;
   },
@@ -6746,6 +6839,14 @@ export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
             message.stamp = longToNumber(reader.fixed64());
             continue;
           }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.keptAt = longToNumber(reader.fixed64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6762,6 +6863,11 @@ export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
     return {
       body: isSet(object.body) ? globalThis.Number(object.body) : 0,
       stamp: isSet(object.stamp) ? globalThis.Number(object.stamp) : 0,
+      keptAt: isSet(object.keptAt)
+        ? globalThis.Number(object.keptAt)
+        : isSet(object.kept_at)
+        ? globalThis.Number(object.kept_at)
+        : undefined,
     };
   },
 
@@ -6773,6 +6879,9 @@ export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
     if (message.stamp !== 0) {
       obj.stamp = Math.round(message.stamp);
     }
+    if (message.keptAt !== undefined) {
+      obj.keptAt = Math.round(message.keptAt);
+    }
     return obj;
   },
 
@@ -6783,6 +6892,7 @@ export const HistoryLookup_Request: MessageFns<HistoryLookup_Request> = {
     const message = createBaseHistoryLookup_Request();
     message.body = object.body ?? 0;
     message.stamp = object.stamp ?? 0;
+    message.keptAt = object.keptAt ?? undefined;
     return message;
   },
 };
@@ -6892,6 +7002,363 @@ export const HistoryLookup_Gap: MessageFns<HistoryLookup_Gap> = {
     message.after = object.after ?? 0;
     message.upTo = object.upTo ?? 0;
     message.isExpired = object.isExpired ?? false;
+    return message;
+  },
+};
+
+function createBaseReadHistory(): ReadHistory {
+  return { key: noBytes, stamp: 0, requests: noBytes, forgotten: 0, after: noBytes };
+}
+
+export const ReadHistory: MessageFns<ReadHistory> = {
+  encode(message: ReadHistory, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key.length !== 0) {
+      writer.uint32(10).bytes(message.key);
+    }
+    if (message.stamp !== 0) {
+      writer.uint32(17).fixed64(message.stamp);
+    }
+    if (message.requests.length !== 0) {
+      writer.uint32(26).bytes(message.requests);
+    }
+    if (message.forgotten !== 0) {
+      writer.uint32(33).fixed64(message.forgotten);
+    }
+    if (message.after.length !== 0) {
+      writer.uint32(42).bytes(message.after);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ReadHistory {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseReadHistory();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.stamp = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.requests = reader.bytes();
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.forgotten = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.after = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ReadHistory {
+    return {
+      key: isSet(object.key) ? bytesFromBase64(object.key) : noBytes,
+      stamp: isSet(object.stamp) ? globalThis.Number(object.stamp) : 0,
+      requests: isSet(object.requests) ? bytesFromBase64(object.requests) : noBytes,
+      forgotten: isSet(object.forgotten) ? globalThis.Number(object.forgotten) : 0,
+      after: isSet(object.after) ? bytesFromBase64(object.after) : noBytes,
+    };
+  },
+
+  toJSON(message: ReadHistory): unknown {
+    const obj: any = {};
+    if (message.key.length !== 0) {
+      obj.key = base64FromBytes(message.key);
+    }
+    if (message.stamp !== 0) {
+      obj.stamp = Math.round(message.stamp);
+    }
+    if (message.requests.length !== 0) {
+      obj.requests = base64FromBytes(message.requests);
+    }
+    if (message.forgotten !== 0) {
+      obj.forgotten = Math.round(message.forgotten);
+    }
+    if (message.after.length !== 0) {
+      obj.after = base64FromBytes(message.after);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<ReadHistory>): ReadHistory {
+    return ReadHistory.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ReadHistory>): ReadHistory {
+    const message = createBaseReadHistory();
+    message.key = object.key ?? noBytes;
+    message.stamp = object.stamp ?? 0;
+    message.requests = object.requests ?? noBytes;
+    message.forgotten = object.forgotten ?? 0;
+    message.after = object.after ?? noBytes;
+    return message;
+  },
+};
+
+function createBaseHistoryPage(): HistoryPage {
+  return { entries: [], gaps: [], next: undefined };
+}
+
+export const HistoryPage: MessageFns<HistoryPage> = {
+  encode(message: HistoryPage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      HistoryPage_Entry.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.gaps) {
+      HistoryLookup_Gap.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.next !== undefined) {
+      writer.uint32(26).bytes(message.next);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HistoryPage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHistoryPage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(HistoryPage_Entry.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.gaps.push(HistoryLookup_Gap.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.next = reader.bytes();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): HistoryPage {
+    return {
+      entries: globalThis.Array.isArray(object?.entries)
+        ? object.entries.map((e: any) => HistoryPage_Entry.fromJSON(e))
+        : [],
+      gaps: globalThis.Array.isArray(object?.gaps) ? object.gaps.map((e: any) => HistoryLookup_Gap.fromJSON(e)) : [],
+      next: isSet(object.next) ? bytesFromBase64(object.next) : undefined,
+    };
+  },
+
+  toJSON(message: HistoryPage): unknown {
+    const obj: any = {};
+    if (message.entries?.length) {
+      obj.entries = message.entries.map((e) => HistoryPage_Entry.toJSON(e));
+    }
+    if (message.gaps?.length) {
+      obj.gaps = message.gaps.map((e) => HistoryLookup_Gap.toJSON(e));
+    }
+    if (message.next !== undefined) {
+      obj.next = base64FromBytes(message.next);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<HistoryPage>): HistoryPage {
+    return HistoryPage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HistoryPage>): HistoryPage {
+    const message = createBaseHistoryPage();
+    message.entries = object.entries?.map((e) => HistoryPage_Entry.fromPartial(e)) || [];
+    message.gaps = object.gaps?.map((e) => HistoryLookup_Gap.fromPartial(e)) || [];
+    message.next = object.next ?? undefined;
+    return message;
+  },
+};
+
+function createBaseHistoryPage_Entry(): HistoryPage_Entry {
+  return { id: noBytes, body: 0, stamp: 0, keptAt: undefined };
+}
+
+export const HistoryPage_Entry: MessageFns<HistoryPage_Entry> = {
+  encode(message: HistoryPage_Entry, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id.length !== 0) {
+      writer.uint32(10).bytes(message.id);
+    }
+    if (message.body !== 0) {
+      writer.uint32(21).fixed32(message.body);
+    }
+    if (message.stamp !== 0) {
+      writer.uint32(25).fixed64(message.stamp);
+    }
+    if (message.keptAt !== undefined) {
+      writer.uint32(33).fixed64(message.keptAt);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HistoryPage_Entry {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHistoryPage_Entry();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.bytes();
+            continue;
+          }
+          case 2: {
+            if (tag !== 21) {
+              break;
+            }
+
+            message.body = reader.fixed32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.stamp = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.keptAt = longToNumber(reader.fixed64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): HistoryPage_Entry {
+    return {
+      id: isSet(object.id) ? bytesFromBase64(object.id) : noBytes,
+      body: isSet(object.body) ? globalThis.Number(object.body) : 0,
+      stamp: isSet(object.stamp) ? globalThis.Number(object.stamp) : 0,
+      keptAt: isSet(object.keptAt)
+        ? globalThis.Number(object.keptAt)
+        : isSet(object.kept_at)
+        ? globalThis.Number(object.kept_at)
+        : undefined,
+    };
+  },
+
+  toJSON(message: HistoryPage_Entry): unknown {
+    const obj: any = {};
+    if (message.id.length !== 0) {
+      obj.id = base64FromBytes(message.id);
+    }
+    if (message.body !== 0) {
+      obj.body = Math.round(message.body);
+    }
+    if (message.stamp !== 0) {
+      obj.stamp = Math.round(message.stamp);
+    }
+    if (message.keptAt !== undefined) {
+      obj.keptAt = Math.round(message.keptAt);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<HistoryPage_Entry>): HistoryPage_Entry {
+    return HistoryPage_Entry.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<HistoryPage_Entry>): HistoryPage_Entry {
+    const message = createBaseHistoryPage_Entry();
+    message.id = object.id ?? noBytes;
+    message.body = object.body ?? 0;
+    message.stamp = object.stamp ?? 0;
+    message.keptAt = object.keptAt ?? undefined;
     return message;
   },
 };
