@@ -87,6 +87,19 @@ test('accepts any dot of a retried request', () => {
   expect(violations(history)).toEqual([]);
 });
 
+test('a read may show the first attempt of a retried delete if the replicas store the retry', () => {
+  const id = { write: 2, requestId: 'aa', context: seen('') };
+  const first = { dot: 'b1' };
+  const history = () =>
+    new HandMadeHistory()
+      .put('v1', 0, 5, 'a1')
+      .delete(0, 5, undefined, id)
+      .delete(6, 9, 'c1', id)
+      .read(1000, 1001, 'a1 b1 c1', [v1, first], final);
+  expect(violations(history().rest('a1 b1 c1', [v1, first, { dot: 'c1' }]))).toEqual([]);
+  expect(violations(history().rest('a1 b1 c1', [v1, first]))).toHaveLength(2);
+});
+
 test('applies to writes at ONE', () => {
   const history = new HandMadeHistory().put('v1', 0, 5, 'a1', { level: 'one' }).rest('', []);
   expect(violations(history)).toHaveLength(1);

@@ -157,7 +157,22 @@ class FinalState {
     if (this.#key.conflictPolicy === 'last-write-wins') return this.#overtaken(dot);
     if (this.#alive.has(write.write) || this.#superseded.sourceOf(dot, partsOf(dot)) !== undefined)
       return undefined;
+    if (this.#isShownAsDuplicate(write)) return undefined;
     return `has a clock that covers it, but holds neither it nor a version that superseded it (it holds ${heldText(this.#held)})`;
+  }
+
+  /**
+   * A read shows only one attempt of a retried write. Without a disk observer, nothing links a tombstone to an attempt whose response
+   * was lost. Such a version may represent the write, but only if every replica still stores the acknowledged attempt.
+   */
+  #isShownAsDuplicate({ write, requestId, value, outcome }: DoneWrite): boolean {
+    if (requestId === undefined || !this.#unseen.some((attempt) => attempt.write === write)) return false;
+    const { replicas } = this.#key;
+    const isStored =
+      replicas.length > 0 &&
+      replicas.every(({ versions }) => versions.some(({ dot }) => dot === outcome.dot));
+    const shown = [...this.#held].flatMap((dot) => this.#known.byDot.get(dot) ?? []);
+    return isStored && shown.some((version) => version.write === undefined && version.value === value);
   }
 
   /** Collects the versions that the held versions superseded, transitively. */
