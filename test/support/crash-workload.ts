@@ -10,6 +10,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
 import {
+  BlindWrite,
   ConsistencyLevel,
   Durability,
   type ErrorDetail,
@@ -55,6 +56,8 @@ const timeoutMs = 3_000;
 const backoffMs = 20;
 const readsAtOnce = 16;
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
+/** A blind overwrite that times out may still be applied later, and would then rightly replace acknowledged values. */
+const firstWrite = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
 
 export class CrashWorkload {
   readonly counts: WorkloadCounts = { acknowledged: 0, notApplied: 0, unknown: 0 };
@@ -167,7 +170,7 @@ export class CrashWorkload {
         {
           key: this.#keyOf(history),
           value: { data, contentType: '', metadata: {} },
-          causality: history.context.length > 0 ? { $case: 'context', value: history.context } : undefined,
+          causality: history.context.length > 0 ? { $case: 'context', value: history.context } : firstWrite,
           options: {
             strength: { $case: 'consistency', value: this.#options.consistency ?? quorum },
             durability: durability ?? Durability.DURABILITY_UNSPECIFIED,
