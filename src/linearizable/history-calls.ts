@@ -8,7 +8,8 @@ import { type HistoryOffer, offerHistory } from '../core/linearizable/history-co
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
 import { unreadableHistory } from '../core/linearizable/request-history.ts';
 import { Semaphore } from '../env/async.ts';
-import type { HistoryPage, ReadHistory } from '../gen/kindred/peer/v1/peer.ts';
+import { type HistoryPage, type ReadHistory, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
+import { replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
 import type { HistoryCopyDependencies } from './history-copy.ts';
 
@@ -31,8 +32,14 @@ export function historyCalls(deps: Dependencies): Required<Pick<PeerCallHandlers
       };
       const mapNumber = deps.layout.version;
       const page = await reads.run(() => readPage(deps, copied));
+      const { newest } = deps.layout;
+      if (newest === mapNumber) return { $case: 'historyPage', value: page };
       // A newer map may have made this node drop part of the history during the read.
-      return { $case: 'historyPage', value: deps.layout.newest === mapNumber ? page : noHistory };
+      return replicaError(
+        ReplicaError_Kind.KIND_WRONG_LAYOUT,
+        'the cluster map changed during the call',
+        newest,
+      );
     },
   };
 }

@@ -3,7 +3,7 @@ import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from './call-outcome.ts';
 import { replicaError } from './peer-calls.ts';
 import type { PeerLink } from './peer-link.ts';
-import { request, typedOutcome } from './peer-request.ts';
+import { isUnsupported, request, typedOutcome } from './peer-request.ts';
 
 const toldMap: CallOutcome = { kind: 'reply', reply: { $case: 'toldMap', value: { map: 'theirs' } } };
 
@@ -36,4 +36,13 @@ test.each<CallOutcome>([
   { kind: 'timed-out', sent: true },
 ])('the failure $kind is passed through', (failure) => {
   expect(typedOutcome('tellMap', failure)).toEqual(failure);
+});
+
+test.each([
+  ['a kind of call that this node does not know', true],
+  ['this node does not support this kind of call', true],
+  ['the key is not in a linearizable bucket', false],
+])('the error "%s" means that a call is unsupported: %s', (message, expected) => {
+  const error = { kind: ReplicaError_Kind.KIND_INVALID, message, layoutVersion: 0 };
+  expect(isUnsupported({ kind: 'error', error })).toBe(expected);
 });

@@ -1,4 +1,4 @@
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
 import type { ChangeStep, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { copySources } from '../../core/cluster-map/copy-sources.ts';
@@ -20,6 +20,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
   const lost: ReturnType<typeof nodeId>[] = [];
   const hints: { for: NodeId | undefined } = { for: undefined };
   const partitions = [5];
+  const copyHistories = vi.fn(async () => true);
   /** The current replicas of each class whose copy was requested. */
   const sources: (readonly NodeId[])[] = [];
   const replicasOf = new Map([[replication, oldNodes]]);
@@ -54,7 +55,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     log: silentLogger(),
     layout: layout as unknown as ClusterLayout,
     store: { identity: identity as unknown as IdentityStore, flush: async () => void did.push('flush') },
-    copyHistories: async () => true,
+    copyHistories,
     copyPartitions: async ({ missing, counts, ownersOf }) => {
       sources.push(...ownersOf(partitionId(5)));
       did.push(`copy ${[...missing].join()}`);
@@ -85,6 +86,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
   };
   return {
     part,
+    copyHistories,
     did,
     ends,
     lost,
@@ -234,4 +236,15 @@ test('when a region is removed, the remaining replicas sync with its replicas, w
   const node = partOf('a', 3, ['abuv', 'ab'], 'eu');
   for (const step of ['copy', 'both'] as const)
     expect(await node.adopt(step)).toEqual(['compare b', 'compare u', 'compare v', 'flush']);
+});
+
+test('backs off while the request histories cannot be copied', async () => {
+  const node = partOf('d');
+  node.copyHistories.mockResolvedValue(false);
+  await node.adopt('both');
+  for (let round = 0; round < 5; round++) await node.settle();
+  expect(node.copyHistories.mock.calls.length).toBeLessThan(7);
+  node.copyHistories.mockResolvedValue(true);
+  for (let round = 0; round < 6; round++) await node.settle();
+  expect(node.part.progress.done).toBe(true);
 });

@@ -71,6 +71,7 @@ export interface ChangePartDependencies {
 }
 
 const retryMs = 250;
+const retryMsMax = 4_000;
 
 const incompleteReasons = {
   looked: 'some keys must first be repaired from other replicas',
@@ -92,6 +93,8 @@ export class ChangePart implements BackgroundService {
   /** The exchanges that have succeeded under the current map. Each entry is an owner class and a peer ID, joined by a space. */
   #compared = new Set<string>();
   #waitsFor = '';
+  /** Doubles after each incomplete history copy, because every attempt scans the keys again. */
+  #retryMs = retryMs;
   #doneUnder = 0;
   #settledEpoch = 0;
 
@@ -108,6 +111,7 @@ export class ChangePart implements BackgroundService {
     this.#underMap.abort();
     this.#underMap = new AbortController();
     this.#compared = new Set();
+    this.#retryMs = retryMs;
     this.#waitsFor = '';
     if (step === undefined) this.#plan = undefined;
     // Defer the work, because client requests are paused until all map listeners return.
@@ -164,7 +168,7 @@ export class ChangePart implements BackgroundService {
         isDone = (await this.#work(step, signal)) && !signal.aborted;
       } finally {
         if (isDone) this.#doneUnder = this.#deps.layout.version;
-        else this.#attemptAfter(retryMs, step, signal);
+        else this.#attemptAfter(this.#retryMs, step, signal);
       }
     };
     this.#tasks.after(delayMs, () => this.#exclusive.run(attempt));
@@ -182,7 +186,10 @@ export class ChangePart implements BackgroundService {
     }
     if (step === 'both') {
       this.#waitsFor = 'copying the request IDs of linearizable keys';
-      if (!(await this.#deps.copyHistories('incoming', signal))) return false;
+      if (!(await this.#deps.copyHistories('incoming', signal))) {
+        if (!signal.aborted) this.#retryMs = Math.min(retryMsMax, this.#retryMs * 2);
+        return false;
+      }
     }
     await this.#flush();
     if (signal.aborted) return false;

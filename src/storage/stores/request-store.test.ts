@@ -115,3 +115,11 @@ test('forgets only the given buckets and partitions', async () => {
   await store.forget((bucket, partition) => bucket === 'ab' && partition === 2);
   expect(places.map((each) => store.has(each, idOf(1)))).toEqual([false, true, false]);
 });
+
+test('repeated narrowing neither adds gaps nor widens them', async () => {
+  const store = await newDisk().open();
+  store.add(place, { evicted: [], gap: { ...gapAt(0), upTo: 100 } });
+  const uncovered = [gapAt(10), { ...gapAt(50), upTo: 60 }, { ...gapAt(55), upTo: 70 }];
+  for (let attempt = 0; attempt < 40; attempt++) store.narrow(place, store.gaps(place, 200), uncovered);
+  expect(store.gaps(place, 200)).toMatchObject([...uncovered, { after: 100, upTo: 100 }]);
+});

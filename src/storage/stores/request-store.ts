@@ -164,9 +164,9 @@ export class RequestStore {
       if (gap === undefined) return [[after, upTo, atMs]];
       return uncovered.flatMap((other) => overlap(gap, other)).map((part) => [part.after, part.upTo, atMs]);
     });
-    // An empty gap remains, because the entries before it may still have been discarded.
-    const end = Math.max(0, ...filled.map(({ upTo }) => upTo));
-    this.#putGaps(place, [...left, [end, end, 0]]);
+    // One empty gap remains, because the entries before it may still have been discarded.
+    const end = Math.max(0, ...filled.map(({ upTo }) => upTo), ...left.map(([, upTo]) => upTo));
+    this.#putGaps(place, [...distinctGaps(left), [end, end, 0]]);
   }
 
   /** Queues a change. Call this before queueing the record, so that the change is durable first. Throws EngineError. */
@@ -286,6 +286,18 @@ export class RequestStore {
       from = Uint8Array.of(...(keys.at(-1) as Uint8Array), 0);
     }
   }
+}
+
+/** Drops the gaps that are empty, or that lie within another gap that expires no earlier. */
+function distinctGaps(gaps: readonly StoredGap[]): StoredGap[] {
+  const covers = ([after, upTo, atMs]: StoredGap, other: StoredGap): boolean =>
+    after <= other[0] && upTo >= other[1] && atMs >= other[2];
+  let kept: StoredGap[] = [];
+  for (const gap of gaps) {
+    if (gap[0] === gap[1] || kept.some((other) => covers(other, gap))) continue;
+    kept = [...kept.filter((other) => !covers(gap, other)), gap];
+  }
+  return kept;
 }
 
 function requestOf([body, stamp, keptAt]: readonly number[]): Omit<HistoryEntry, 'id'> {
