@@ -135,7 +135,7 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/core/causality/record.ts',
-        was: '  return distinctVersions(record).length + (hasLiveState(record, version.writtenAt) ? 1 : 0);',
+        was: '  return distinctVersions(record).length + (hasLiveState(record, nowMicros) ? 1 : 0);',
         becomes: '  return 1;',
       },
     ],
@@ -283,7 +283,7 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: 'src/core/linearizable/key-request.ts',
-        was: '  const seen = mark && findRequest(state.requests, mark);',
+        was: "  const seen = listed?.kind === 'unseen' ? recall(state, request) : listed;",
         becomes: '  const seen = undefined as ReturnType<typeof findRequest> | undefined;',
       },
     ],

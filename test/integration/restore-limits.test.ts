@@ -134,7 +134,7 @@ test('the advice for a default bucket with another policy works in a smaller clu
   const to = await start(1, JSON.parse(`{${/"buckets": \[.*\]/.exec(err)?.[0]}}`));
   expect(await runCommandLine(to.address, ['restore', directory])).toMatchObject({
     code: 0,
-    err: expect.stringContaining('exact counters'),
+    err: expect.not.stringContaining('exact counters'),
   });
   expect(await run(to, 'get', 'a')).toBe('1');
 });
