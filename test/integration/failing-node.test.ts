@@ -161,7 +161,11 @@ test('rejects and explains a locked data directory, ports in use, another cluste
     third.start(flags);
     await until(async () => says.test(third.log));
     await until(async () => says.test(first.log.slice(from[0])) && says.test(second.log.slice(from[1])));
-    const writers = new CrashWorkload([first, second], { writers: 4, keysPerWriter: 1 });
+    const writers = new CrashWorkload([first, second], {
+      writers: 4,
+      keysPerWriter: 1,
+      prefix: `${flags[0]}/`,
+    });
     writers.start();
     await acknowledgedMore(writers, 20);
     await writers.stop();
