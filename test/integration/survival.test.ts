@@ -6,6 +6,7 @@
 import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
+import { releases } from '../../tools/releases.ts';
 import { longestGapMs } from '../support/clusters/availability-probe.ts';
 import { hints } from '../survival/absence.ts';
 import {
@@ -34,7 +35,6 @@ const small: readonly (readonly [Campaign, { readonly seconds: number; readonly 
   [hints, { seconds: 3, keys: 300 }],
   [partition, { seconds: 0, keys: 100 }],
   [oneKey, { seconds: 0, keys: 1_000 }],
-  [upgrade, { seconds: 0, keys: 0 }],
   [histories, { seconds: 1, keys: 3 }],
   [emptiedDisk, { seconds: 3, keys: 500 }],
   [lock, { seconds: 1, keys: 1 }],
@@ -44,6 +44,10 @@ test.each(small.map(([campaign, size]) => [campaign.name, campaign, size] as con
   '%s, with three nodes and few keys',
   { tags: 'slow' },
   (_name, campaign, size) => expectCorrect(campaign, { ...size, nodes: 3 }),
+);
+
+test.each(releases)('upgrade from %s, with three nodes', { tags: 'slow' }, (from) =>
+  expectCorrect(upgrade, { seconds: 0, keys: 0, nodes: 3, from }),
 );
 
 test('the command lists the campaigns and rejects invalid arguments', () => {

@@ -6,7 +6,7 @@ import { type Campaign, type CampaignOptions, figureTable, incorrectFigures } fr
 /** Fails if the campaign violates a guarantee. Speed targets don't count, because other tests share the machine. */
 export async function expectCorrect(
   campaign: Campaign,
-  size: Pick<CampaignOptions, 'nodes' | 'seconds' | 'keys'>,
+  size: Pick<CampaignOptions, 'nodes' | 'seconds' | 'keys' | 'from'>,
 ): Promise<void> {
   const lines: string[] = [];
   const say = (line: string): void => {
