@@ -27,9 +27,11 @@ export async function checkoutOfRelease(commit: string): Promise<string> {
   const kept = join(root, '.releases', commit.slice(0, 12));
   if (existsSync(kept)) return kept;
   const paths = ['package.json', 'tsconfig.json', 'src', 'clients/typescript/src', 'test'];
-  await using made = await extractFromRelease(commit, paths);
-  // Another process may have created the folder first.
-  await rename(made.path, kept).catch((error: NodeJS.ErrnoException) => {
+  // The simulator also loads this file on Node.js 22, which doesn't support `await using`.
+  const made = await extractFromRelease(commit, paths);
+  await rename(made.path, kept).catch(async (error: NodeJS.ErrnoException) => {
+    await made[Symbol.asyncDispose]();
+    // Another process may have created the folder first.
     if (error.code !== 'ENOTEMPTY' && error.code !== 'EEXIST') throw error;
   });
   return kept;
