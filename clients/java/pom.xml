@@ -42,7 +42,7 @@
     <!-- A fixed timestamp makes the build reproducible. -->
     <project.build.outputTimestamp>2026-11-27T00:00:00Z</project.build.outputTimestamp>
 
-    <!-- run/generate also uses the grpc and protobuf versions for the code generators. -->
+    <!-- The protocol module also uses the grpc and protobuf versions for the code generators. -->
     <grpc.version>1.83.1</grpc.version>
     <protobuf.version>4.36.2</protobuf.version>
     <lz4.version>1.14.0</lz4.version>
