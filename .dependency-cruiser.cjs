@@ -3,8 +3,8 @@
  *
  *   main -> cli -> node -> api -> {coordinator, linearizable, replica, membership, repair, reconfiguration, scan} -> {storage, peer-link} -> env -> core
  *
- * Only `api`, `http-api` and `node` may import `grpc-server`. Every shell folder may import `config`, `observe` and `layout`. The ports may
- * also import `grpc`, `http2` and `tls`.
+ * Only `api`, `http-api` and `node` may import `grpc-server`. Every shell folder may import `config` and `observe`. The ports may
+ * also import `http2` and `tls`.
  *
  * Each rule's comment explains how to fix a violation, and `test/fences` plants a violation of each rule. dependency-cruiser has
  * two pitfalls. Without @swc/core it can't parse TypeScript 7 and silently passes, so `tools/check.ts` counts the modules. It also
@@ -73,13 +73,6 @@ module.exports = {
       to: outside('storage|config|observe|env|core'),
     },
     {
-      name: 'layout-stands-on-config',
-      severity: 'error',
-      comment: 'any folder may import layout, so layout may import only config, env and core',
-      from: sources('^src/layout/'),
-      to: outside('layout|config|env|core'),
-    },
-    {
       name: 'tls-stands-on-config',
       severity: 'error',
       comment: 'tls authenticates connections, and cannot import the protocols that run over them',
@@ -96,17 +89,16 @@ module.exports = {
     {
       name: 'http2-stands-on-env',
       severity: 'error',
-      comment:
-        'http2 and grpc only transport bytes, and cannot import client or node code: pass in a receiver',
-      from: sources('^src/(http2|grpc)/'),
-      to: outside('http2|grpc|env|core'),
+      comment: 'http2 only transports bytes, and cannot import client or node code: pass in a receiver',
+      from: sources('^src/http2/'),
+      to: outside('http2|env|core'),
     },
     {
       name: 'grpc-server-stands-on-env',
       severity: 'error',
       comment: 'grpc-server only transports client messages: api supplies the handlers through an interface',
       from: sources('^src/grpc-server/'),
-      to: outside('grpc-server|grpc|http2|tls|gen|config|observe|env|core'),
+      to: outside('grpc-server|http2|tls|gen|config|observe|env|core'),
     },
     {
       name: 'http-api-only-translates',
@@ -114,7 +106,7 @@ module.exports = {
       comment:
         'http-api only translates HTTP requests: call an RPC through rpc.ts instead of importing a service',
       from: sources('^src/http-api/'),
-      to: outside('http-api|grpc-server|grpc|gen|config|observe|env|core'),
+      to: outside('http-api|grpc-server|http2|gen|config|observe|env|core'),
     },
     {
       name: 'http-api-loads-on-demand',
@@ -129,7 +121,7 @@ module.exports = {
       comment:
         'peer-link only transports messages between nodes: node/ supplies the handlers through an interface',
       from: sources('^src/peer-link/'),
-      to: outside('peer-link|grpc|http2|tls|gen|config|observe|env|core'),
+      to: outside('peer-link|http2|tls|gen|config|observe|env|core'),
     },
     {
       name: 'only-api-and-node-know-the-grpc-server',

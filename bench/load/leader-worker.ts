@@ -7,7 +7,7 @@ import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { createChannel, createClient } from 'nice-grpc';
 import { PlacementTable } from '../../clients/typescript/src/routing.ts';
 import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
-import { frameMessage, prefixBytes } from '../../src/grpc/framing.ts';
+import { frameMessage, prefixBytes } from '../../src/http2/grpc-framing.ts';
 import { Http2Connection } from './http2-connection.ts';
 import type { LoadJob } from './load-job.ts';
 import { keyName } from './request-template.ts';

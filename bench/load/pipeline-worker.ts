@@ -4,7 +4,7 @@
  */
 
 import { ItemStatus } from '../../src/gen/kindred/v1/types.ts';
-import { prefixBytes } from '../../src/grpc/framing.ts';
+import { prefixBytes } from '../../src/http2/grpc-framing.ts';
 import type { HeaderFields } from './hpack-static.ts';
 import { Http2Connection } from './http2-connection.ts';
 import type { LoadJob } from './load-job.ts';

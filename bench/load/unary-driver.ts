@@ -10,7 +10,7 @@ import { execFile } from 'node:child_process';
 import { open, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { frameMessage, prefixBytes } from '../../src/grpc/framing.ts';
+import { frameMessage, prefixBytes } from '../../src/http2/grpc-framing.ts';
 import { epochMs, Recorder, type Samples, type Window } from '../measurement.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { UnaryRequest } from './requests.ts';

@@ -1,6 +1,6 @@
 /** A worker that sends unary gRPC calls to Kindred or etcd. */
 
-import { prefixBytes } from '../../src/grpc/framing.ts';
+import { prefixBytes } from '../../src/http2/grpc-framing.ts';
 import type { OperationKind } from '../commands/ycsb.ts';
 import { noOpPath } from '../targets/no-op.ts';
 import type { HeaderFields } from './hpack-static.ts';

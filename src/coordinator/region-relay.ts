@@ -7,6 +7,7 @@
  * that this replica still holds, and an old version without that tombstone would resurrect the key there.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import { copyBytes } from '../core/byte-slab.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
@@ -14,7 +15,6 @@ import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { Clock } from '../env/env.ts';
 import { Origin, type RelayedCopy, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-calls.ts';
 import type { CallContext, PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';

@@ -4,6 +4,7 @@
  * callbacks.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import { siblingsOf, type VersionedRecord } from '../core/causality/record.ts';
@@ -23,7 +24,6 @@ import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { CounterSeries } from '../observe/instruments.ts';
 import type { SiblingAlarm } from '../observe/sibling-alarm.ts';
 

@@ -4,7 +4,7 @@
  */
 
 import { status } from '@grpc/grpc-js';
-import { prefixBytes } from '../grpc/framing.ts';
+import { prefixBytes } from '../http2/grpc-framing.ts';
 
 const plainTimeout = /^(\d{1,8})([HMSmun])$/;
 const unitMs: Readonly<Record<string, number>> = {

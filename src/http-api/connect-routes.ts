@@ -6,8 +6,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { type DescMethod, fromBinary, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
 import { compressedFlag, encodeEnvelope } from '@connectrpc/connect/protocol';
-import { prefixBytes } from '../grpc/framing.ts';
 import { timeoutMsOf } from '../grpc-server/grpc-protocol.ts';
+import { prefixBytes } from '../http2/grpc-framing.ts';
 import { compressedBody } from './body-reader.ts';
 import { boundedJsonText } from './bounded-json.ts';
 import { endCall, type Protocol, protocolOf, registry, startEnvelopes } from './connect-protocols.ts';

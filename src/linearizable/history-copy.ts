@@ -6,6 +6,7 @@
  * copy is safe, because a gap shrinks only after its request IDs are stored. Expired gaps are skipped, which bounds the work.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { copySources, type ReachableNodes } from '../core/cluster-map/copy-sources.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../core/identity.ts';
@@ -17,7 +18,6 @@ import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { HistoryGap } from '../core/linearizable/request-history.ts';
 import { forEachConcurrently } from '../env/async.ts';
 import type { ReadHistory } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { isUnsupported, request } from '../peer-link/peer-request.ts';
 import type { DataStore } from '../storage/data-store.ts';

@@ -1,5 +1,6 @@
 /** Collects tombstones, and deletes expired values that no client has read. Runs on the current or preferred leader. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
@@ -11,7 +12,6 @@ import type { LinearizableRecord } from '../core/linearizable/linearizable-recor
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import { serveRequest } from '../core/linearizable/serve-request.ts';
 import type { Env } from '../env/env.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { drainTimeoutMs, type Leaders } from './leaders.ts';
 import type { VotingOwners } from './voting-owners.ts';
 

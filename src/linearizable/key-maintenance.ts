@@ -4,6 +4,7 @@
  * anti-entropy exchange or read detects the problem again.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import type { ReportedCorruption } from '../core/linearizable/key-agreement.ts';
 import { repairRecord, rewriteRecord } from '../core/linearizable/key-maintenance.ts';
@@ -13,7 +14,6 @@ import type { Throttle } from '../core/rate-limit/throttle.ts';
 import type { Env } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { KeyCoordinator } from './key-coordinator.ts';

@@ -1,5 +1,6 @@
 /** Handles calls from other nodes about linearizable keys. This node serves them either as an acceptor or as the leader. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { copiesMax, type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
@@ -20,7 +21,6 @@ import {
   type OwnerAnswer,
   OwnerAnswer_Kind,
 } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { ReplyBody } from '../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';

@@ -1,11 +1,11 @@
 /** Sends requests from a leader or a reader to an acceptor, which may be this node or a peer. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { keyRecoveryAdvice } from '../core/cluster-map/recovery-advice.ts';
 import type { Queued } from '../core/coordinator/write-outcome.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { AskedOwner, AskedResponse, OwnerReply, OwnRecords } from '../core/linearizable/owner-query.ts';
 import { SharedWait } from '../core/shared-wait.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Span, traceDiskWrite } from '../observe/tracing/span.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';

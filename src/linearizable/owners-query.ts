@@ -1,5 +1,6 @@
 /** Sends one request to all acceptors of a key, starting with the local store, and collects responses until there are enough. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { NodeId } from '../core/identity.ts';
 import {
@@ -15,7 +16,6 @@ import type { Leader } from '../core/linearizable/partition-promise.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import type { Clock } from '../env/env.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerClient } from './owner-client.ts';
 import type { PartitionRegions } from './partition-regions.ts';

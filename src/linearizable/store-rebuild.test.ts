@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { StoreRebuild } from './store-rebuild.ts';
 

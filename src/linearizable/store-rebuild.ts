@@ -8,6 +8,7 @@
  * The copy may be incomplete. Correctness depends only on the anti-entropy exchanges that follow.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { CopyCounts, CopyRequest } from '../core/cluster-map/copy-sources.ts';
 import { isAwaitingVote } from '../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
@@ -15,7 +16,6 @@ import { stableClassOf } from '../core/layout/owner-class.ts';
 import { sleep } from '../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 

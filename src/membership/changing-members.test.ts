@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { HybridClock } from '../core/causality/clocks.ts';
@@ -10,7 +11,6 @@ import { MemoryNetwork } from '../env/memory-network.ts';
 import type { Network } from '../env/network.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { Hello, Origin, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { silentLogger } from '../observe/log.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';

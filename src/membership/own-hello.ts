@@ -1,10 +1,10 @@
 /** Builds the handshake that identifies this node to its peers. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { encodeAddress } from '../core/cluster-map/member-address.ts';
 import { tokenText } from '../core/layout/token.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { compatibilityOf } from '../peer-link/compatibility.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 

@@ -7,6 +7,7 @@
  * process with the same node ID can't take over from the first.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import type { Alarm } from '../core/alarm.ts';
 import { membersOf } from '../core/cluster-map/cluster-map.ts';
@@ -20,7 +21,6 @@ import { isSameProcess } from '../core/membership/store-process.ts';
 import type { Env } from '../env/env.ts';
 import type { Network } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { identify } from '../peer-link/identify.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';

@@ -3,10 +3,10 @@
  * stores are invalid.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../core/identity.ts';
 import { exclusionBy, isLost, mustDiscard, type StoreIds } from '../core/membership/store-validity.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { EngineError } from '../storage/engine.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';

@@ -1,12 +1,12 @@
 /** The objects that every part of a node depends on. */
 
+import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import type { Hash64 } from '../core/layout/token.ts';
 import type { Env } from '../env/env.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { loadHash64, rememberingLast } from '../env/xxhash.ts';
 import { Admission } from '../grpc-server/admission.ts';
-import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { type Logger, silentLogger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import type { Tracer } from '../observe/tracing/span.ts';

@@ -2,12 +2,12 @@
 
 import type { NodeSnapshot } from '../api/admin/diagnostic-service.ts';
 import type { NodeAddresses, NodeView } from '../api/admin/topology-service.ts';
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { softwareVersion } from '../config/software-version.ts';
 import { plainPorts } from '../config/tls-config.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ClientServer } from '../grpc-server/server.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Metrics } from '../observe/metrics.ts';
 import { DiskSpace } from '../storage/data-directory/disk-space.ts';
 import { readCluster } from './cluster-readings.ts';

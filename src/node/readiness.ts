@@ -1,11 +1,11 @@
 /** The readiness check behind /readyz and `kindred status`. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import { stableClassOf } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { DataStore } from '../storage/data-store.ts';
 import { stoppedBecause } from '../storage/engines/engine-failure.ts';
 

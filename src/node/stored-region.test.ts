@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
+import { ClusterLayout } from '../config/cluster-layout.ts';
 import { parseConfig, parseMemberFlag } from '../config/parse-config.ts';
 import { type ClusterMap, encodeMap } from '../core/cluster-map/cluster-map.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { loadHash64 } from '../env/xxhash.ts';
-import { ClusterLayout } from '../layout/cluster-layout.ts';
 import { silentLogger } from '../observe/log.ts';
 import { openDataStore } from '../storage/data-store.ts';
 import { openMemoryEngine } from '../storage/engines/memory.ts';

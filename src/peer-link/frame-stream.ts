@@ -4,8 +4,8 @@ import { assert } from '../core/assert.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { type FrameStream, NetworkError } from '../env/network.ts';
-import { frameMessage, type MessageFault, MessageReader } from '../grpc/framing.ts';
 import { errorCodes } from '../http2/frame.ts';
+import { frameMessage, type MessageFault, MessageReader } from '../http2/grpc-framing.ts';
 import type { HeaderBlock } from '../http2/hpack-encoder.ts';
 import type { Http2Stream, StreamReceiver } from '../http2/stream.ts';
 

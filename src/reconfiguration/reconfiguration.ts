@@ -1,12 +1,12 @@
 /** Wires together the components that adopt cluster maps, vote on them and drive membership changes. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 import type { NodeId } from '../core/identity.ts';
 import { yieldToEventLoop } from '../env/async.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import type { DataStore } from '../storage/data-store.ts';
 import { logFailure } from '../storage/log-failure.ts';

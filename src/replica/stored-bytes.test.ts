@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { encodeRecord } from '../core/causality/record-codec.ts';
 import { type PartitionId, partitionId, replicaId } from '../core/identity.ts';
 import { bucketNameOf, recordKeyOf } from '../core/layout/record-key.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
 import { encodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
 import { crc32 } from '../env/crc32.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import { StoredBytes } from './stored-bytes.ts';

@@ -7,6 +7,7 @@
  * counting them could keep an empty bucket over its quota.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { PartitionId } from '../core/identity.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import {
@@ -18,7 +19,6 @@ import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { type Death, deathOfEncoded } from '../core/repair/tombstone.ts';
 import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
 import type { Clock, Env } from '../env/env.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { Logger } from '../observe/log.ts';
 import { logFailure } from '../storage/log-failure.ts';
 import type { RecordStore } from '../storage/stores/record-store.ts';

@@ -1,5 +1,6 @@
 /** Scans a bucket across the cluster by finding the replicas of each partition and reading pages from them. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
 import type { Strength } from '../core/coordinator/consistency-level.ts';
 import { OperationError, requireLevel } from '../core/coordinator/failure.ts';
@@ -10,7 +11,6 @@ import { type OwnerGroups, scanQuorums } from '../core/linearizable/owner-groups
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { isWithinKeyGroup } from '../core/scan/key-range.ts';
 import type { Env } from '../env/env.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { GatheredPages } from './gathered-pages.ts';
 import { OwnPages, PeerPages } from './page-calls.ts';

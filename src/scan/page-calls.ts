@@ -1,5 +1,6 @@
 /** The server and client sides of the `scanPartition` peer call. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { MalformedError } from '../core/binary.ts';
 import type { ReplicaFailureReason } from '../core/coordinator/failure.ts';
 import type { PartitionId } from '../core/identity.ts';
@@ -12,7 +13,6 @@ import {
   type ScannedRecord,
   ScanPartition_Content,
 } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import { replicaError } from '../peer-link/peer-calls.ts';
 import type { PeerLink } from '../peer-link/peer-link.ts';
 import { request } from '../peer-link/peer-request.ts';

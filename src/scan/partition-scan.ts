@@ -5,6 +5,7 @@
  * Otherwise every replica lists its records with digests, and keys that differ are read like a normal Get.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import {
   countIn,
   lackingGroup,
@@ -33,7 +34,6 @@ import {
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
 import { digestName64 } from '../env/xxhash.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { PageClient, PagedRecord, PageRequest, PartitionPage } from './partition-pages.ts';
 
 /** A partition's replicas, and how many of them must respond. */

@@ -3,6 +3,7 @@
  * position. Followers track their own positions, so nothing is queued here. Values are read when they are sent.
  */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import { type NodeId, type PartitionId, partitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
 import { ChangeLog } from '../core/watch/change-log.ts';
@@ -14,7 +15,6 @@ import type { BackgroundService } from '../env/background-service.ts';
 import type { Env, Timer } from '../env/env.ts';
 import { nameOf } from '../env/key-name.ts';
 import type { RangeEntry } from '../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 import type { StoredRead } from '../storage/stores/record-store.ts';
 import type { FollowedShare, WatchedLayout } from './followed-share.ts';
 

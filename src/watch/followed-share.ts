@@ -1,5 +1,6 @@
 /** Computes this node's share of a watch: the partitions for which this node is the first replica in the watch's list. */
 
+import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { RegionOf } from '../core/coordinator/consistency-level.ts';
 import type { NodeId, PartitionId } from '../core/identity.ts';
 import type { OwnerClass } from '../core/layout/owner-class.ts';
@@ -7,7 +8,6 @@ import { bucketNameOf } from '../core/layout/record-key.ts';
 import { partitionOf, tokenOf } from '../core/layout/token.ts';
 import { isWithinKeyGroup } from '../core/scan/key-range.ts';
 import type { WatchedKeys } from '../core/watch/watched-keys.ts';
-import type { ClusterLayout } from '../layout/cluster-layout.ts';
 
 export interface WatchedLayout {
   readonly version: number;

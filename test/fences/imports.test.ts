@@ -37,7 +37,6 @@ const plantings: readonly Planting[] = [
   shell('observe-stands-on-env', 'src/observe/p9.ts', 'grpc-server/server.ts'),
   shell('storage-stands-on-env', 'src/storage/p10.ts', 'grpc-server/server.ts'),
   shell('storage-stands-on-env', 'src/storage/p11.ts', 'gen/kv.ts'),
-  shell('layout-stands-on-config', 'src/layout/p27.ts', 'storage/engine.ts'),
   shell('tls-stands-on-config', 'src/tls/p33.ts', 'grpc-server/server.ts'),
   shell('access-stands-on-config', 'src/access/p35.ts', 'grpc-server/server.ts'),
   shell('http2-stands-on-env', 'src/http2/p34.ts', 'grpc-server/server.ts'),

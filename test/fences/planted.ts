@@ -43,7 +43,6 @@ import { log } from '../observe/log.ts';
 
 export const engine: unknown = [open, config, log];
 `,
-  'src/layout/owner.ts': `import { config } from '../config/config.ts';\n\nexport const owner: unknown = config;\n`,
   'src/tls/gate.ts': `import { config } from '../config/config.ts';\nimport { log } from '../observe/log.ts';\n\nexport const gate: unknown = [config, log];\n`,
   'src/grpc-server/server.ts': `import { config } from '../config/config.ts';
 import { service } from '../gen/kv.ts';
@@ -54,12 +53,12 @@ export const server: unknown = [config, service, gate];
   'src/http-api/routes.ts': `import { server } from '../grpc-server/server.ts';\n\nexport const routes: unknown = server;\n`,
   'src/node/wire-http.ts': `export const http: Promise<unknown> = import('../http-api/routes.ts');\n`,
   'src/peer-link/link.ts': `import { service } from '../gen/kv.ts';\n\nexport const link: unknown = service;\n`,
-  'src/coordinator/reader.ts': `import { tally } from '../core/tally.ts';
-import { owner } from '../layout/owner.ts';
+  'src/coordinator/reader.ts': `import { config } from '../config/config.ts';
+import { tally } from '../core/tally.ts';
 import { link } from '../peer-link/link.ts';
 
 export async function read(): Promise<unknown> {
-  return [tally, owner, link];
+  return [config, tally, link];
 }
 `,
   'src/replica/replica.ts': `import { engine } from '../storage/engine.ts';\n\nexport const replica: unknown = engine;\n`,

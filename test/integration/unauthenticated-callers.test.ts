@@ -9,7 +9,7 @@ import { newToken } from '../../src/cli/new-token.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
 import { crc32 } from '../../src/env/crc32.ts';
 import { WaitRequest } from '../../src/gen/kindred/peer/v1/peer.ts';
-import { frameMessage } from '../../src/grpc/framing.ts';
+import { frameMessage } from '../../src/http2/grpc-framing.ts';
 import { Node } from '../../src/node/node.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import { withLateTimers } from '../support/fakes/late-timers.ts';

@@ -3,10 +3,10 @@
  * The control stream represents both links, because any fault that breaks one also breaks the other.
  */
 
+import { ClusterLayout } from '../../src/config/cluster-layout.ts';
 import type { Config } from '../../src/config/config.ts';
 import type { Network } from '../../src/env/network.ts';
 import type { Hello } from '../../src/gen/kindred/peer/v1/peer.ts';
-import { ClusterLayout } from '../../src/layout/cluster-layout.ts';
 import { NodeGossip } from '../../src/membership/gossip/node-gossip.ts';
 import { Heartbeat } from '../../src/membership/liveness/heartbeat.ts';
 import { HeartbeatServer } from '../../src/membership/liveness/heartbeat-server.ts';

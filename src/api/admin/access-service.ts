@@ -1,5 +1,6 @@
 /** AccessService: reads and changes the access policy, and reports the caller's identity. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import {
   type AccessMode,
   type AccessToken,
@@ -23,7 +24,6 @@ import {
 } from '../../gen/kindred/v1/access.ts';
 import { microsOfTimestamp, timestampOf } from '../../grpc-server/protobuf-time.ts';
 import { type Service, service } from '../../grpc-server/service.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Administration } from '../../reconfiguration/admin/administration.ts';
 import { accepted } from './accepted-change.ts';
 

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
+import { ClusterLayout } from '../../config/cluster-layout.ts';
 import { parseConfig } from '../../config/parse-config.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
-import { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newSettings } from './bucket-changes.ts';
 
 const members = ['ap1', 'ap2', 'eu1', 'eu2', 'eu3', 'us1', 'us2'].map((id) => ({

@@ -1,5 +1,6 @@
 /** ClusterService: membership changes, cluster recovery and bucket administration. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { asWritten, settingsOf } from '../../config/config.ts';
 import { onBucket, onCluster } from '../../core/access/permission.ts';
 import {
@@ -25,7 +26,6 @@ import {
 } from '../../gen/kindred/v1/cluster.ts';
 import { durationOfMs } from '../../grpc-server/protobuf-time.ts';
 import { type Call, type Service, service } from '../../grpc-server/service.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type {
   Administration,
   MemberStatus,

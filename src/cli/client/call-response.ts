@@ -1,8 +1,8 @@
 /** Reads the response messages of a gRPC call from its HTTP/2 stream, and determines how the call ended. */
 
 import { type ClientHttp2Stream, constants, type Http2Session, type IncomingHttpHeaders } from 'node:http2';
-import { MessageReader } from '../../grpc/framing.ts';
 import { codeText } from '../../grpc-server/status-code.ts';
+import { MessageReader } from '../../http2/grpc-framing.ts';
 
 /** The status of a failed call. */
 export interface CallEnd {

@@ -11,7 +11,7 @@ import {
 import { type AddressInfo, connect, createServer as createTcpServer, type Server } from 'node:net';
 import { Readable } from 'node:stream';
 import { afterEach, expect, test, vi } from 'vitest';
-import { frameMessage } from '../../grpc/framing.ts';
+import { frameMessage } from '../../http2/grpc-framing.ts';
 import { receiveResponse } from './call-response.ts';
 import { CallError, NodeConnection } from './node-connection.ts';
 

@@ -7,7 +7,7 @@ import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp
 import { connect as connectSocket, type Socket } from 'node:net';
 import { aborted } from 'node:util';
 import { isLoopback } from '../../config/host.ts';
-import { frameMessage } from '../../grpc/framing.ts';
+import { frameMessage } from '../../http2/grpc-framing.ts';
 import { type CallEnd, receiveMessages, receiveResponse, type StreamOptions } from './call-response.ts';
 import { type HttpProxy, proxyOf } from './proxy.ts';
 import { type ClientTls, secureFailureText, secureSocket } from './secure-socket.ts';

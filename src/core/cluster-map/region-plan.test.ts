@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
+import { ClusterLayout } from '../../config/cluster-layout.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
-import { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { nodeId, partitionId } from '../identity.ts';
 import type { Bucket } from '../layout/bucket.ts';
 import { replicationOf, replicationText } from '../layout/regions.ts';

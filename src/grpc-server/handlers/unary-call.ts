@@ -7,7 +7,7 @@
 
 import type { StatusObject, status } from '@grpc/grpc-js';
 import type { Clock } from '../../env/env.ts';
-import { frameMessage } from '../../grpc/framing.ts';
+import { frameMessage } from '../../http2/grpc-framing.ts';
 import { RepeatedFields } from '../../http2/hpack-encoder.ts';
 import type { RequestHead } from '../../http2/request-head.ts';
 import type { ServeStream } from '../../http2/server-connection.ts';

@@ -1,5 +1,5 @@
-import { prefixBytes } from '../../grpc/framing.ts';
 import { initialWindow } from '../../http2/frame.ts';
+import { prefixBytes } from '../../http2/grpc-framing.ts';
 import type { Http2Stream, StreamReceiver } from '../../http2/stream.ts';
 
 /** Buffers the request of a caller that isn't authenticated yet. It returns no flow control credit, and holds one initial window. */

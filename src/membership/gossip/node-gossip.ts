@@ -1,12 +1,12 @@
 /** Publishes this node's state through gossip and collects the state of its peers. Part of the composition root, like peers.ts. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { GossipConfig } from '../../config/config.ts';
 import { encodeAddress } from '../../core/cluster-map/member-address.ts';
 import { GossipState, type MemberNews } from '../../core/membership/gossip-state.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Admit } from '../../peer-link/hello.ts';
 import type { LivenessChange, LivenessState } from '../liveness/liveness.ts';
 import { Gossip, type GossipPeer } from './gossip.ts';

@@ -1,12 +1,12 @@
 /** Sends and serves a node's heartbeats on the control channel, and records the watermarks that they carry. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Config, MemberConfig } from '../../config/config.ts';
 import type { HybridClock } from '../../core/causality/clocks.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream, Network } from '../../env/network.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Admit } from '../../peer-link/hello.ts';
 import { StoreWitness } from '../store-witness.ts';
 import { StoredMarks } from '../stored-watermarks.ts';

@@ -1,6 +1,6 @@
 /** Logs changes to the liveness of peers, and warns only about unexpected ones. */
 
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { LivenessChange } from './liveness.ts';
 

@@ -2,9 +2,9 @@ import { AccessControl } from '../../access/access-control.ts';
 import { AccessObserver } from '../../access/access-observer.ts';
 import { AuditLog } from '../../access/audit-log.ts';
 import type { JwtVerifier } from '../../access/jwt-verifier.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Config } from '../../config/config.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 

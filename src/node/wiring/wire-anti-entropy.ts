@@ -1,6 +1,6 @@
 import type { SampledStore } from '../../api/admin/divergence.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Config } from '../../config/config.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { StoreCatchUp } from '../../linearizable/store-catch-up.ts';
 import type { Peers } from '../../membership/peers.ts';
 import { AntiEntropy, type AntiEntropyDependencies } from '../../repair/anti-entropy/anti-entropy.ts';

@@ -1,3 +1,4 @@
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { AccessPolicy } from '../../core/access/access-policy.ts';
 import type { AccessChange } from '../../core/access/change-access.ts';
 import { mapWithAccess } from '../../core/access/map-with-access.ts';
@@ -22,7 +23,6 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
 import type { Env } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import { type AskMember, MemberReports } from '../member-calls.ts';

@@ -1,5 +1,6 @@
 /** Implements `Administration.recover`: the survivors agree on a map with new voters (core/cluster-map/recovered-map.ts). */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, hasRegions, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
 import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
@@ -8,7 +9,6 @@ import { regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { newestFormatOf } from '../../peer-link/compatibility.ts';
 import type { MapFetcher } from '../cluster-map/map-fetcher.ts';
 import type { NextMap } from '../cluster-map/next-map.ts';

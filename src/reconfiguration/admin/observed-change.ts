@@ -1,9 +1,9 @@
 /** Tracks the state and duration of the latest membership change that this node has seen. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { Arrangement, ClusterMap } from '../../core/cluster-map/cluster-map.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
 import type { Clock } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { ObservedChange } from './administration.ts';
 
 export class ChangeObserver {

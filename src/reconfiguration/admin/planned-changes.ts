@@ -3,9 +3,9 @@
  * their latest plans, so an operator can create a plan on one member and apply it on another.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ChangeRequest } from '../../core/cluster-map/change-plan.ts';
 import type { ClusterMap } from '../../core/cluster-map/cluster-map.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 /** Shares plans between members. `GossipState` implements it. */
 export interface PlanGossip {

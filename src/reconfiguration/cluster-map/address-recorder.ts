@@ -3,12 +3,12 @@
  * but nodes that join later and nodes that run release 0.2.0 get addresses only from the map.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { followedBy } from '../../core/cluster-map/change-steps.ts';
 import { mapAt } from '../../core/cluster-map/member-address.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Env } from '../../env/env.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { NextMap } from './next-map.ts';
 
 export interface AddressRecorderDependencies {

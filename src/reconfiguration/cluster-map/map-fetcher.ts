@@ -1,5 +1,6 @@
 /** Fetches a newer cluster map from a node that has announced one. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { softwareVersion } from '../../config/software-version.ts';
 import { type ClusterMap, decodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { encodeAddress, type MemberAddress } from '../../core/cluster-map/member-address.ts';
@@ -9,7 +10,6 @@ import { mayAdoptMap } from '../../core/membership/stranger-map.ts';
 import type { Env } from '../../env/env.ts';
 import type { FrameStream } from '../../env/network.ts';
 import { WaitRequest, WaitResponse } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { MemberLinks } from '../member-calls.ts';

@@ -1,9 +1,9 @@
 import { beforeEach, expect, test } from 'vitest';
+import { ClusterLayout } from '../../config/cluster-layout.ts';
 import { parseConfig } from '../../config/parse-config.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { replicaId } from '../../core/identity.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
-import { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { MapKeeper } from './map-keeper.ts';
 
 const { config } = parseConfig({ flags: [], environment: {} });

@@ -5,10 +5,10 @@
  * the log. After a crash, the node never restarts with a map that is older than one it has already used.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, decodeMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { replicaError } from '../../peer-link/peer-calls.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';

@@ -1,5 +1,6 @@
 /** Produces the next cluster map: selects its voters, runs Paxos, adopts the result and distributes it. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { MapDraft } from '../../core/cluster-map/change-steps.ts';
 import {
   type ClusterMap,
@@ -18,7 +19,6 @@ import {
 import { recoveredNumber } from '../../core/cluster-map/recovered-map.ts';
 import { roundsFromOf, votersOf } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId } from '../../core/identity.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { AskMember } from '../member-calls.ts';
 import type { MapKeeper } from './map-keeper.ts';
 import { type MapProposalDependencies, proposeMap } from './map-proposal.ts';

@@ -8,6 +8,7 @@
  *   waits for this, because a leftover value could reappear if the node regains the key after its tombstone is collected.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import {
   type CopyPlan,
   mustCompare,
@@ -24,7 +25,6 @@ import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
 import type { ChangeProgress } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';

@@ -6,6 +6,7 @@
  * yet. The source sends each key once, in order, so if a leaf contains only copied records, the next key for that leaf must be new.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { allocateBytes } from '../../core/byte-slab.ts';
 import { compareBytes } from '../../core/bytes.ts';
 import type { Queued } from '../../core/coordinator/write-outcome.ts';
@@ -13,7 +14,6 @@ import type { PartitionId } from '../../core/identity.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Hash64 } from '../../core/layout/token.ts';
 import { leafOf, PartitionTree } from '../../core/repair/merkle-tree.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 export interface CopiedRecordsDependencies {
   readonly layout: Pick<ClusterLayout, 'partitions' | 'ownerClassOf'>;

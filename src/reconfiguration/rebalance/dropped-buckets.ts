@@ -3,6 +3,7 @@
  * have done so (core/cluster-map/deleted-buckets.ts).
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { ClusterMap, DeletedBucket } from '../../core/cluster-map/cluster-map.ts';
 import { bucketsToForget, hasNamesInUse } from '../../core/cluster-map/deleted-buckets.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
@@ -10,7 +11,6 @@ import { bucketNameOf } from '../../core/layout/record-key.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';

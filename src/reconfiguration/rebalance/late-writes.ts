@@ -4,11 +4,11 @@
  * difference for every key that clients have written to the new replicas, and might never finish under load.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { mapKeyOf } from '../../core/bytes.ts';
 import { type ClusterMap, membersOf } from '../../core/cluster-map/cluster-map.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 type Change = Pick<ClusterMap, 'number' | 'present' | 'change'>;
 

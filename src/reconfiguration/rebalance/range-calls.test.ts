@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { rangeCalls } from './range-calls.ts';
 
 const names = Array.from({ length: 10 }, (_, at) => `${at === 5 ? 'kept' : 'moved'}\0key-${at}`);

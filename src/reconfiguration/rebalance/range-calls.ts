@@ -1,12 +1,12 @@
 /** Serves a partition's records to a new replica. This is the server side of partition-copy.ts. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { isAwaitingVote } from '../../core/cluster-map/voting-stores.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import { keyRanges } from '../../core/layout/bucket-ranges.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { Semaphore } from '../../env/async.ts';
 import type { RangeEntry, RecordRange } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { RecordStore } from '../../storage/stores/record-store.ts';
 

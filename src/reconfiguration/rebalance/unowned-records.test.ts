@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { ClusterLayout } from '../../config/cluster-layout.ts';
 import { parseConfig } from '../../config/parse-config.ts';
 import { partitionId } from '../../core/identity.ts';
 import { replicationOf } from '../../core/layout/regions.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
-import { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import { UnownedRecords } from './unowned-records.ts';
 

@@ -1,5 +1,6 @@
 /** Drops the records that this node no longer owns. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { mustDropBeforeAdopting } from '../../core/cluster-map/change-duties.ts';
 import { type ClusterMap, hasRegions } from '../../core/cluster-map/cluster-map.ts';
 import { bucketsLeaving } from '../../core/cluster-map/region-copies.ts';
@@ -11,7 +12,6 @@ import { replicationText } from '../../core/layout/regions.ts';
 import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { forEachConcurrently, yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 
 export interface UnownedRecordsDependencies {

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { until } from '../../../test/support/clusters/real-cluster.ts';
 import { bucketOf, ComparableReplica } from '../../../test/support/services/comparable-replica.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { Env } from '../../env/env.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { createLogger } from '../../observe/log.ts';
 import { Operations, type OperationView } from '../operations.ts';
 import { type RepairRequest, runRepair } from '../repair-operation.ts';

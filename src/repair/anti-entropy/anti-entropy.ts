@@ -7,6 +7,7 @@
  * comes back up. Each queue (exchange-queues.ts) runs one exchange at a time, most overdue peer first, so that no peer starves.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
@@ -14,7 +15,6 @@ import type { StoreProcess } from '../../core/membership/store-process.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import type { ReportedStore } from '../../core/repair/complete-history.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import { logFailure } from '../../storage/log-failure.ts';

@@ -1,10 +1,10 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { nextReplicaId, nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import { type ExchangeLog, openExchangeLog } from './exchange-log.ts';

@@ -11,6 +11,7 @@
  * - The peer flushed all its data before it stored and reported `peerMark`.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { type ClusterMap, encodeMap } from '../../core/cluster-map/cluster-map.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
@@ -37,7 +38,6 @@ import {
   stricterFence,
 } from '../../core/repair/store-fence.ts';
 import { digest64 } from '../../env/xxhash.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { ExchangeStore, StoredExchangeLog } from '../../storage/stores/exchange-store.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 

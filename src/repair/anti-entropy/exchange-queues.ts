@@ -3,9 +3,9 @@
  * own queues, so that an exchange that stalls on a broken link delays neither local repairs nor the other regions.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { Semaphore } from '../../env/async.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 /** An exchange across the WAN takes up to a few seconds, so one queue can serve only a few peers in each interval. */
 const peersPerQueue = 4;

@@ -1,5 +1,6 @@
 /** Runs one exchange: descends both trees (core/repair/exchange.ts), repairs the differing keys, and makes the peer flush. */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
@@ -13,7 +14,6 @@ import { ListingDifference, type ListingPage } from '../../core/repair/listing-d
 import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
 import { forEachConcurrently, sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import {
   type ExchangeFailure,
   type ExchangeLink,

@@ -1,11 +1,11 @@
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { nodeId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import type { HandshakeStore } from '../../core/membership/store-process.ts';
 import type { FencedStore } from '../../core/repair/store-fence.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { GroupCommit } from '../../storage/engines/group-commit.ts';
 import { openMemoryEngine } from '../../storage/engines/memory.ts';
 import { ExchangeStore } from '../../storage/stores/exchange-store.ts';

@@ -6,12 +6,12 @@
  * - Its Paxos promises to the leaders of linearizable keys.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { type NodeId, nodeId, type PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { isTransferring, needsPromises } from '../../core/repair/exchange.ts';
 import type { ComparisonEnded, ToldPromise } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { DataStore } from '../../storage/data-store.ts';
 import type { PromiseStore } from '../../storage/stores/promise-store.ts';
 import type { ExchangeLog } from './exchange-log.ts';

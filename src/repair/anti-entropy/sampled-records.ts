@@ -1,7 +1,7 @@
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { PartitionId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { RecordStore, StoredRead } from '../../storage/stores/record-store.ts';
 import type { TombstonePolicy } from '../tombstones/tombstone-policy.ts';
 

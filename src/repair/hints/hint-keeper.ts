@@ -7,6 +7,7 @@
  * each limit.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { type NodeId, nodeId } from '../../core/identity.ts';
@@ -14,7 +15,6 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { isLeaving, isRemoteTarget, isResident, remoteShare } from '../../core/repair/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { KeepHint } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import type { ReplyBody } from '../../peer-link/peer-calls.ts';

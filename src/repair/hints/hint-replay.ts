@@ -8,6 +8,7 @@
  * write never expires, because it may be the only copy of that write.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { coordinatingReplicasOf } from '../../core/causality/record.ts';
 import { decodeRecord } from '../../core/causality/record-codec.ts';
 import { isSettled } from '../../core/cluster-map/settled-stores.ts';
@@ -21,7 +22,6 @@ import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import { logFailure } from '../../storage/log-failure.ts';

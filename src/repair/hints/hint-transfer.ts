@@ -7,10 +7,10 @@
  * counted, and drops the others.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { blocksChange, isLeaving, isResident } from '../../core/repair/hint.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { Metrics } from '../../observe/metrics.ts';
 import type { HintOrder } from '../../storage/stores/hint-format.ts';

@@ -7,6 +7,7 @@
  * that hint contains only this node's writes. Otherwise it opens a new epoch, at the cost of a longer vector clock.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { equalBytes } from '../../core/bytes.ts';
 import type { HybridClock, OwnReplica } from '../../core/causality/clocks.ts';
 import { type ClientIntent, decide } from '../../core/causality/coordinated-update.ts';
@@ -19,7 +20,6 @@ import type { Bucket } from '../../core/layout/bucket.ts';
 import { type HintOutcome, isLeaving, isResident } from '../../core/repair/hint.ts';
 import { crc32 } from '../../env/crc32.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { EngineError } from '../../storage/engine.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 import type { HintTargets } from './hint-keeper.ts';

@@ -6,10 +6,10 @@
  * to be delivered.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { lostTargets } from '../../core/repair/hint.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 export interface MisplacedHintsDependencies {
   readonly env: Pick<Env, 'clock'>;

@@ -3,12 +3,12 @@
  * barrier's coordinator polls it. Each poll waits briefly for the step to complete.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env, Timer } from '../../env/env.ts';
 import { type BarrierProgress, type BarrierStep, BarrierStep_Step } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { PeerCallHandlers } from '../../peer-link/served-calls.ts';
 import type { DataStore } from '../../storage/data-store.ts';

@@ -9,6 +9,7 @@
  * 4. If the map has changed or a member has restarted, the barrier starts over.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import { skippedMajority } from '../../core/repair/barrier-scope.ts';
@@ -20,7 +21,6 @@ import {
   BarrierStep_Step,
   ReplicaError_Kind,
 } from '../../gen/kindred/peer/v1/peer.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { PeerLink } from '../../peer-link/peer-link.ts';
 import { request } from '../../peer-link/peer-request.ts';
 import { OperationFailedError, type OperationRun } from '../operations.ts';

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { ClusterLayout } from '../../config/cluster-layout.ts';
 import { parseConfig } from '../../config/parse-config.ts';
 import { nodeId } from '../../core/identity.ts';
 import { loadHash64 } from '../../env/xxhash.ts';
-import { ClusterLayout } from '../../layout/cluster-layout.ts';
 import { EmptyStore } from './empty-store.ts';
 import { RegionProofs } from './region-proofs.ts';
 

@@ -6,12 +6,12 @@
  * unless the members span at least two regions.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import { unproven } from '../../core/repair/region-proofs.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { ExchangeStore } from '../../storage/stores/exchange-store.ts';
 import type { RegionProofs } from './region-proofs.ts';
 

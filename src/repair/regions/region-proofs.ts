@@ -3,6 +3,7 @@
  * times come from the monotonic clock, so the proofs don't survive a restart.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { hasSameOwners } from '../../core/layout/same-owners.ts';
@@ -16,7 +17,6 @@ import {
   unproven,
 } from '../../core/repair/region-proofs.ts';
 import type { Clock } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 
 export type RegionLayout = Pick<
   ClusterLayout,

@@ -3,12 +3,12 @@
  * Peers in the store's own region come first, so that replacing one disk doesn't copy its data across the WAN.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { sleep } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { Logger } from '../../observe/log.ts';
 import type { PeerLink } from '../../peer-link/peer-link.ts';
 import { request } from '../../peer-link/peer-request.ts';

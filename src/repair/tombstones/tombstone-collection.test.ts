@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { partitionId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { IndexedTombstone } from '../../storage/stores/tombstone-store.ts';
 import { TombstoneCollection } from './tombstone-collection.ts';
 import type { CheckedPlace } from './tombstone-policy.ts';

@@ -4,6 +4,7 @@
  * write.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
 import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
@@ -11,7 +12,6 @@ import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { StoredRead } from '../../storage/stores/record-store.ts';
 import type { Collected, IndexedTombstone, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog } from '../anti-entropy/exchange-log.ts';

@@ -3,6 +3,7 @@
  * tombstone's arrival time from the index with the exchange log and the key's replicas.
  */
 
+import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { equalBytes, mapKeyOf } from '../../core/bytes.ts';
 import type { Actor, HybridClock } from '../../core/causality/clocks.ts';
 import { decodeRecord, decodeRecordClock } from '../../core/causality/record-codec.ts';
@@ -29,7 +30,6 @@ import {
 } from '../../core/repair/tombstone.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { digest64 } from '../../env/xxhash.ts';
-import type { ClusterLayout } from '../../layout/cluster-layout.ts';
 import type { IdentityStore } from '../../storage/stores/identity-store.ts';
 import type { Collected, TombstoneStore } from '../../storage/stores/tombstone-store.ts';
 import type { ExchangeLog, ReplicasCompared } from '../anti-entropy/exchange-log.ts';

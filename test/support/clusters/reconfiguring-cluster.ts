@@ -1,12 +1,12 @@
 /** Members that change their cluster map, with real in-memory stores, a reliable network and a manual clock. */
 
 import { crc32 } from 'node:zlib';
+import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { type MapMember, membersOf } from '../../../src/core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
-import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';

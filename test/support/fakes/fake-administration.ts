@@ -2,6 +2,7 @@
 
 import { clusterService } from '../../../src/api/admin/cluster-service.ts';
 import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
+import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { mapWithAccess } from '../../../src/core/access/map-with-access.ts';
 import {
@@ -29,7 +30,6 @@ import { descriptors } from '../../../src/gen/descriptors.ts';
 import type { ChangeProgress } from '../../../src/gen/kindred/peer/v1/peer.ts';
 import { Admission } from '../../../src/grpc-server/admission.ts';
 import { startServer } from '../../../src/grpc-server/server.ts';
-import { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
 import type {
   Administration,
   ChangePlan,

@@ -1,10 +1,10 @@
 /** A cluster layout, a log and metrics for tests of hinted handoff. */
 
+import type { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import type { ClusterMap, PartitionOwners } from '../../../src/core/cluster-map/cluster-map.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import { bucketNameOf } from '../../../src/core/layout/record-key.ts';
-import type { ClusterLayout } from '../../../src/layout/cluster-layout.ts';
 import { createLogger, type Logger } from '../../../src/observe/log.ts';
 import type { Metrics } from '../../../src/observe/metrics.ts';
 

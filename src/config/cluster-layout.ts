@@ -10,7 +10,6 @@
  * address since the map was created (see `relocate`).
  */
 
-import { type Config, canonicalConfiguration, type MemberConfig } from '../config/config.ts';
 import { assert } from '../core/assert.ts';
 import {
   type ChangedPartition,
@@ -38,6 +37,7 @@ import { bucketNameOf } from '../core/layout/record-key.ts';
 import { type Replication, replicationText } from '../core/layout/regions.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import { decideLayout, type LayoutDecision, ownershipOf } from '../core/layout/written-layout.ts';
+import { type Config, canonicalConfiguration, type MemberConfig } from './config.ts';
 
 type Replicas = readonly NodeId[];
 

@@ -1,5 +1,4 @@
 import { expect, test } from 'vitest';
-import { parseConfig } from '../config/parse-config.ts';
 import type { ChangeStep, ClusterMap, MapMember, PartitionOwners } from '../core/cluster-map/cluster-map.ts';
 import { nodeId, type PartitionId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
@@ -7,6 +6,7 @@ import { type OwnerClass, stableOwnerClass } from '../core/layout/owner-class.ts
 import { recordKeyOf } from '../core/layout/record-key.ts';
 import { loadHash64 } from '../env/xxhash.ts';
 import { ClusterLayout } from './cluster-layout.ts';
+import { parseConfig } from './parse-config.ts';
 
 const member = (id: string, index: number) => ({ id, host: `127.0.0.${index + 1}`, zone: id });
 const { config } = parseConfig({

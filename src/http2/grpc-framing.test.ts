@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { frameMessage, MessageReader } from './framing.ts';
+import { frameMessage, MessageReader } from './grpc-framing.ts';
 
 test('the prefix holds the length, including spare bytes', () => {
   expect([...frameMessage(Uint8Array.of(7, 8))]).toEqual([0, 0, 0, 0, 2, 7, 8]);
