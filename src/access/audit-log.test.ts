@@ -22,7 +22,8 @@ test('rate-limits rejections and counts the omitted ones', () => {
   for (let count = 0; count < 250; count++) audit.record(rejected);
   env.advance(1_000);
   audit.record(rejected);
-  audit.close();
+  audit.stop();
+  expect(() => audit.stop()).not.toThrow();
   const lines = readFileSync(path, 'utf8').trim().split('\n');
   expect(lines).toHaveLength(102);
   expect(JSON.parse(lines[0] as string)).toEqual({ time: expect.any(String), node: 'n1', ...rejected });
@@ -38,7 +39,7 @@ test('rate-limits rejected writes, but logs every executed write', () => {
   const write = { event: 'write', method: 'Put', identity: 'a', bucket: 'default', key: 'k' } as const;
   for (const code of ['OK', 'PERMISSION_DENIED', 'ABORTED'])
     for (let count = 0; count < 150; count++) audit.record({ ...write, code });
-  audit.close();
+  audit.stop();
   const codes = readFileSync(path, 'utf8').match(/"code":"\w+"/g) ?? [];
   expect(codes.filter((code) => code.includes('PERMISSION_DENIED'))).toHaveLength(100);
   expect(codes).toHaveLength(400);

@@ -5,6 +5,7 @@
 
 import { closeSync, openSync } from 'node:fs';
 import { ConfigError } from '../config/config-error.ts';
+import type { BackgroundService } from '../env/background-service.ts';
 import type { Env } from '../env/env.ts';
 import type { Logger } from '../observe/log.ts';
 import { LogOutput } from '../observe/log-output.ts';
@@ -53,7 +54,7 @@ const rejectionCodes: ReadonlySet<string> = new Set([
   'UNAUTHENTICATED',
 ]);
 
-export class AuditLog {
+export class AuditLog implements BackgroundService {
   /** True if writes are audited. */
   readonly writes: boolean;
   readonly #env: Pick<Env, 'clock' | 'timers'>;
@@ -62,6 +63,7 @@ export class AuditLog {
   readonly #output: LogOutput;
   #secondMs = Number.NEGATIVE_INFINITY;
   #rejections = 0;
+  #isClosed = false;
 
   /** Throws ConfigError if the file can't be opened. */
   constructor(
@@ -88,7 +90,11 @@ export class AuditLog {
     this.#write(event);
   }
 
-  close(): void {
+  /** Flushes and closes the file. */
+  stop(): void {
+    // A second `closeSync` could close another file that has reused the descriptor.
+    if (this.#isClosed) return;
+    this.#isClosed = true;
     this.#output.finish();
     closeSync(this.#fd);
   }

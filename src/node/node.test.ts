@@ -1,4 +1,6 @@
-import { expect, test } from 'vitest';
+import { devNull } from 'node:os';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { AuditLog } from '../access/audit-log.ts';
 import { parseConfig } from '../config/parse-config.ts';
 import { MemoryNetwork } from '../env/memory-network.ts';
 import { systemEnv } from '../env/system-env.ts';
@@ -43,4 +45,16 @@ test('a node warns when it accepts plaintext from other machines', async () => {
     /"ports":\["client","peer"\].*anyone who can reach these ports can read and change/,
   );
   expect(await logOf('127.0.0.1')).toBe('');
+});
+
+test('a node that cannot open its store closes the audit log', async () => {
+  const stop = vi.spyOn(AuditLog.prototype, 'stop');
+  onTestFinished(() => stop.mockRestore());
+  const text = JSON.stringify({ access: { audit_log: devNull }, storage: { engine: 'memory' } });
+  const starting = Node.start(parseConfig({ file: { name: 'test', text } }).config, {
+    openEngine: () => Promise.reject(new Error('no disk')),
+    openHttpPort: async () => ({ port: 7600, close: async () => {} }),
+  });
+  await expect(starting).rejects.toThrow('no disk');
+  expect(stop).toHaveBeenCalledOnce();
 });

@@ -21,7 +21,7 @@ import { MemberHealthSource } from './member-health.ts';
 import type { NodeOverrides, OpenClientPort } from './node-overrides.ts';
 import { readDisk, readGauges, snapshotOf } from './node-view.ts';
 import { unreadyReason } from './readiness.ts';
-import { ServiceRunner } from './service-runner.ts';
+import { ServiceRunner, stopFoundation } from './service-runner.ts';
 import { type NodeHttpApi, wireHttpApi } from './wiring/wire-http-api.ts';
 import { wireServices } from './wiring/wire-services.ts';
 import { type NodeParts, wireNode } from './wiring/wiring.ts';
@@ -108,8 +108,7 @@ export class Node {
         (port) => port.close(),
         () => {},
       );
-      security?.certificates.stop();
-      foundation.access.jwt?.stop();
+      await stopFoundation(foundation);
       throw error;
     }
     node = new Node(config, parts);
@@ -228,13 +227,9 @@ export class Node {
   }
 
   async #close(deadlineMs: number): Promise<void> {
-    const { security, store, access } = this.#parts;
     await this.#services.stop(() => this.#drain(deadlineMs));
     await this.#http?.close();
-    security?.certificates.stop();
-    await store.close();
-    access.jwt?.stop();
-    access.audit?.close();
+    await this.#parts.store.close().finally(() => stopFoundation(this.#parts));
   }
 
   async #drain(deadlineMs: number): Promise<void> {

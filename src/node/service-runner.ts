@@ -1,5 +1,6 @@
 import type { BackgroundService } from '../env/background-service.ts';
 import { WatermarkWriter } from '../storage/watermark-writer.ts';
+import type { Foundation } from './foundation.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 /** Starts a node's background services, and stops them in an order that keeps the node's data safe. */
@@ -58,4 +59,10 @@ export class ServiceRunner {
     // The trees are saved last, after every service that can change a record has stopped.
     await this.#parts.trees.stop();
   }
+}
+
+/** Stops the services that start before the store opens. Call this after closing the ports, because the ports use them. */
+export async function stopFoundation({ security, access }: Foundation): Promise<void> {
+  const services: (BackgroundService | undefined)[] = [security?.certificates, access.jwt, access.audit];
+  await Promise.all(services.map((service) => service?.stop()));
 }
