@@ -1,6 +1,6 @@
 /**
  * A client under test: a process that reads operations from stdin and writes results to stdout, one JSON object per line (see
- * README.md). Responses may arrive in any order, and are matched by ID.
+ * PROTOCOL.md). Responses may arrive in any order, and are matched by ID.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';

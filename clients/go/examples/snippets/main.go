@@ -1,4 +1,4 @@
-// Command snippets contains the functions shown in README.md, to ensure that they compile.
+// Command snippets has a short example of each feature, including those that README.md shows.
 package main
 
 import (

@@ -27,7 +27,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.function.Consumer;
 
-/** The snippets in README.md, kept here to ensure that they compile. */
+/** A short example of each feature, including those that README.md shows. */
 final class Snippets {
 
   static void readAndWrite(KindredClient client) {
