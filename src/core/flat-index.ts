@@ -1,6 +1,7 @@
 /**
- * Maps 32-bit hashes to entry numbers in one typed array, with two-choice hashing (Azar, Broder, Karlin and Upfal, "Balanced
- * Allocations", 1994). An entry goes into the emptier of two buckets, so a lookup checks at most 16 slots, whatever the keys are.
+ * Maps 32-bit hashes to entry numbers in one typed array, with two-choice hashing (Azar, Broder, Karlin and
+ * Upfal, "Balanced Allocations", 1994). An entry goes into the emptier of two buckets, so a lookup checks at
+ * most 16 slots, regardless of the keys.
  */
 
 /** The entry number that means "no entry". */
@@ -18,15 +19,19 @@ export class FlatIndex {
   #size = 0;
 
   /**
-   * `matches` returns true if an entry has the key that the caller of `find` is looking for. `overflow` receives any entry whose
-   * buckets are both full, and the index doesn't keep that entry. This practically never happens unless keys are chosen to collide.
+   * `matches` returns true if an entry has the key that the caller of `find` is looking for. If both of an
+   * entry's buckets are full, the index passes the entry to `overflow` instead of storing it. This
+   * practically never happens unless keys are chosen to collide.
    */
   constructor(matches: (entry: number) => boolean, overflow: (entry: number) => void) {
     this.#matches = matches;
     this.#overflow = overflow;
   }
 
-  /** The size of the table. It is 16 to 32 bytes per entry while the index grows, and up to 128 before it shrinks. */
+  /**
+   * The size of the table. A growing index uses 16 to 32 bytes per entry. After deletions, it can use up to
+   * 128 bytes per entry before it shrinks.
+   */
   get bytes(): number {
     return this.#words.byteLength;
   }
@@ -104,8 +109,9 @@ export class FlatIndex {
         if (before[at + 1] !== noEntry) this.#place(before[at] as number, before[at + 1] as number);
       return;
     }
-    // Each bucket splits in two, and each entry keeps its choice and its slot. This accesses memory in order, which keeps the pause
-    // short for a large table.
+    // Split each bucket in two. Each entry keeps using the same one of its two hashes, and the same slot
+    // within its bucket. The loop therefore accesses memory sequentially, which keeps the pause short for a
+    // large table.
     for (let at = 0; at < before.length; at += 2) {
       const hash = before[at] as number;
       const entry = before[at + 1] as number;
@@ -124,7 +130,10 @@ function secondHash(hash: number): number {
   return product ^ (product >>> 15);
 }
 
-/** MurmurHash3 (Austin Appleby) of the first `count` words. It has no secret, so its users must tolerate chosen collisions. */
+/**
+ * MurmurHash3 (Austin Appleby) of the first `count` words. The hash has no secret key, so callers must
+ * tolerate deliberate collisions.
+ */
 export function hashOfWords(words: Int32Array, count: number, seed: number): number {
   let hash = seed;
   for (let at = 0; at < count; at++) {

@@ -1,6 +1,7 @@
 /**
- * A map from byte strings to numbers and bytes that keeps its entries in insertion order, outside the JavaScript heap. The garbage
- * collector has no work to do for an entry, and an entry takes about a third of the memory that objects in a Map would.
+ * An insertion-ordered map that is stored outside the JavaScript heap. Each entry has a byte string as its
+ * key, a fixed set of numeric fields, and a byte string as its value. Entries create no work for the garbage
+ * collector, and use about a third as much memory as objects in a Map.
  *
  * Entries are appended to a queue of chunks, and `FlatIndex` finds them by hash. A lookup always compares the whole key, so a
  * collision can't return the wrong entry. Keys that the index has no room for go into an ordinary Map, whose hash V8 randomizes.
@@ -13,9 +14,12 @@ import { copyBytes } from './byte-slab.ts';
 import { FlatIndex, hashOfWords, noEntry } from './flat-index.ts';
 
 export interface FlatMapOptions {
-  /** How many numbers each entry has. */
+  /** The number of numeric fields in each entry. */
   readonly numbers: number;
-  /** The size that chunks grow to, up to `chunkBytesMax`. An entry that is larger than this gets a chunk of its own. */
+  /**
+   * The size of a full-grown chunk, which must not exceed `chunkBytesMax`. An entry that doesn't fit in such
+   * a chunk gets a chunk of its own.
+   */
   readonly chunkBytes: number;
   /** Converts bytes to a Map key. */
   readonly nameOf: (bytes: Uint8Array) => string;
@@ -39,7 +43,7 @@ const keyLengthWord = 1;
 const valueLengthWord = 2;
 const sizeWord = 3;
 const headerBytes = 16;
-/** The value length of a deleted entry. */
+/** A value length of -1 marks a deleted entry. */
 const deleted = -1;
 
 interface Chunk {
@@ -52,7 +56,10 @@ interface Chunk {
   next: Chunk | undefined;
 }
 
-/** The key of the current call, padded with zeros so that it can be hashed and compared in words. All maps share it. */
+/**
+ * The key that is being looked up or added. It is padded with zeros so that it can be hashed and compared one
+ * word at a time. All maps share this buffer.
+ */
 const sought = { bytes: new Uint8Array(0), words: new Int32Array(0), length: 0, wordCount: 0, hash: 0 };
 
 function seek(key: Uint8Array, suffix: Uint8Array | undefined): void {
@@ -126,7 +133,10 @@ export class FlatMap {
     return this.#overflow.get(this.#options.nameOf(sought.bytes.subarray(0, sought.length))) ?? noEntry;
   }
 
-  /** Adds an entry for a key that isn't in the map. The caller must set its numbers, which may contain stale values. */
+  /**
+   * Adds an entry for a key that isn't in the map. The caller must set the entry's numeric fields, which may
+   * contain stale values.
+   */
   add(key: Uint8Array, suffix: Uint8Array | undefined, value: Uint8Array | undefined): number {
     seek(key, suffix);
     const valueOffset = this.#keyOffset + aligned(sought.length);
@@ -272,7 +282,7 @@ export class FlatMap {
     else spare = undefined;
     const { bytes, words, numbers } = spare ?? this.#allocate(size);
     const id = this.#freeIds.pop() ?? this.#chunks.length;
-    // The spare chunk's object isn't reused, because an iteration may still refer to it.
+    // Reuse only the spare chunk's buffer, because an iterator may still refer to the old `Chunk` object.
     const chunk: Chunk = { id, bytes, words, numbers, end: 0, next: undefined };
     this.#chunks[id] = chunk;
     if (this.#last === undefined) this.#first = chunk;

@@ -19,7 +19,10 @@ const movedMax = 10_000;
 export class RenewedMap<Key, Value> {
   #entries = new Map<Key, Value>();
   #additions = 0;
-  /** The number of active iterators. The Map isn't replaced while there are any, because they would miss later changes. */
+  /**
+   * The number of active iterators. The Map isn't replaced during an iteration, because the iterator would
+   * miss later changes.
+   */
   #walks = 0;
 
   get size(): number {

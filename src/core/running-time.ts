@@ -13,8 +13,9 @@ export class RunningTime {
   #totalMs: number;
 
   /**
-   * `startAtMs` is the stored running time. Call `now` at least once a second, or the running time falls behind. `skippedMs` returns
-   * the time that a test server has skipped, which counts in full.
+   * `startAtMs` is the stored running time. Call `now` at least once a second, or the running time falls
+   * behind. `skippedMs` returns the time that a test server has skipped. That time is not limited by
+   * `gapMsMax`.
    */
   constructor(monotonicMs: () => number, startAtMs: number, skippedMs: () => number = () => 0) {
     this.#monotonicMs = monotonicMs;

@@ -1,6 +1,7 @@
 /**
- * A token bucket that holds one second's worth of tokens. It can go into debt, because a response's size is known only afterward
- * and a single request may exceed the capacity. The next request then waits until the debt is paid.
+ * A token bucket that holds one second's worth of tokens. The bucket can go into debt for two reasons: a
+ * response's size is known only after the request has run, and a single request may exceed the capacity. The
+ * next request then waits until the debt is paid.
  */
 
 export class Allowance {

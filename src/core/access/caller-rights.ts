@@ -15,7 +15,7 @@ export interface PresentedCredentials {
 }
 
 export interface CallerRights {
-  /** True if `objection` would return nothing. Reading this doesn't report a violation. */
+  /** True if `objection` would return `undefined`. Reading this property doesn't report a violation. */
   readonly isAuthenticated: boolean;
   /** Returns a failure if the caller can be rejected without even reading its request. */
   objection(): Failure | undefined;

@@ -6,7 +6,10 @@ import type { ClusterMap } from '../cluster-map/cluster-map.ts';
 import type { AccessPolicy } from './access-policy.ts';
 import { type AccessChange, changeAccess } from './change-access.ts';
 
-/** To prevent a lockout, `keepsAdministering` checks that the caller could still change permissions under the new policy. */
+/**
+ * Returns the map with the changes applied. To prevent a lockout, `keepsAdministering` checks that the caller
+ * could still change permissions under the new policy.
+ */
 export function mapWithAccess(
   map: ClusterMap,
   changes: readonly AccessChange[],

@@ -23,7 +23,10 @@ const shorterShare = 7 / 8;
 
 export class ControlledDelay {
   readonly #options: ControlledDelayOptions;
-  /** How long the queue has been nonempty, as of the last measurement. Resets when the queue shrinks. */
+  /**
+   * How long the queue has been nonempty, as of the last measurement. The value is reset when the queue
+   * shrinks.
+   */
   #leftForMs = 0;
   /** The length of the queue when `#leftForMs` started counting. */
   #leftAtFirst = 0;

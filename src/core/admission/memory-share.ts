@@ -1,6 +1,7 @@
 /**
- * The memory that unauthenticated callers share. When it runs out, the largest holder is evicted, or the oldest among equals.
- * Rejecting the newest holder instead would let idle callers lock out a health probe or a peer, which need little memory briefly.
+ * Limits the memory that unauthenticated callers share. When the memory runs out, the caller that holds the
+ * most is evicted. In a tie, the oldest caller is evicted. Rejecting the newest caller instead would let idle
+ * callers lock out health probes and peers, which need only a little memory for a short time.
  */
 
 export class MemoryShare<Holder> {
@@ -12,7 +13,10 @@ export class MemoryShare<Holder> {
     this.#bytesMax = bytesMax;
   }
 
-  /** Adds to a holder's bytes. Returns the holders to evict, which are already released and may include this one. */
+  /**
+   * Charges bytes to a holder, and returns the holders to evict. Their bytes have already been released. The
+   * result may include `holder` itself.
+   */
   charge(holder: Holder, bytes: number): readonly Holder[] {
     this.#held.set(holder, (this.#held.get(holder) ?? 0) + bytes);
     this.#bytes += bytes;

@@ -41,7 +41,10 @@ export type VectorClock = readonly Dot[];
  */
 export const allWrites: number = 2 ** 53 - 1;
 
-/** Returns true for a compacted entry. Uses a literal instead of `allWrites` for speed, since every write calls this per entry. */
+/**
+ * Returns true for a compacted entry. Every write calls this function for each clock entry, so it uses a
+ * literal, which is faster than reading `allWrites`.
+ */
 export function isClosed({ counter }: Dot): boolean {
   return counter === 9_007_199_254_740_991;
 }
@@ -189,8 +192,9 @@ export interface OwnReplica {
 }
 
 /**
- * Returns true if this replica's next write could reuse a dot. That can happen if `incoming` covers writes that this replica made
- * in epoch `epochFloor` or later and then lost.
+ * Returns true if this replica's next write could reuse a dot. The risk exists if `incoming` covers writes
+ * that this replica made and then lost. Writes in epochs below `epochFloor` don't matter, because the replica
+ * never uses those epochs again.
  */
 export function couldReuseDot(
   local: VectorClock | undefined,
@@ -203,8 +207,8 @@ export function couldReuseDot(
 }
 
 /**
- * Returns true if `incoming`, the clock of a record or context, covers writes that this replica made but that are missing from its
- * local record. This proves that the replica has lost data.
+ * Returns true if `incoming` proves that this replica has lost data. `incoming` is the clock of a record or a
+ * context. The proof is a write by this replica that `incoming` covers but the local clock doesn't.
  */
 export function provesAmnesia(
   local: VectorClock | undefined,

@@ -57,7 +57,10 @@ export function withoutClosed<Version extends Seen>(
   return hasClosed(clock) ? leavingOut(versions, clock) : versions;
 }
 
-/** This is separate from `withoutClosed`, which runs on every write, because functions that contain closures are slower to call. */
+/**
+ * This function is separate because it contains closures. They would slow down `withoutClosed`, which runs on
+ * every write.
+ */
 function leavingOut<Version extends Seen>(
   versions: readonly Version[],
   clock: VectorClock,

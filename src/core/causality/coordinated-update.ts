@@ -1,8 +1,9 @@
 /**
  * Applies a CRDT update to the coordinating replica's record, as coordinated-write.ts does for plain values.
  *
- * A replica can only remove elements that it has, and can only deduplicate a retry if it has seen the first attempt. Retries, and
- * removals without a context, therefore need a replica that has caught up with a quorum.
+ * A replica can remove only the elements that it has. Likewise, it can deduplicate a retry only if it has
+ * seen the first attempt. The replica must therefore catch up with a quorum before it applies a retry, or a
+ * removal that has no context.
  */
 
 import { type Change, sizeOf } from '../crdt/fields.ts';
@@ -64,7 +65,10 @@ export function decide(
     : decision;
 }
 
-/** Returns true if the update can be batched, because it depends only on the local record. */
+/**
+ * Returns true if the update can be batched. Only updates that depend on nothing but the local record
+ * qualify.
+ */
 export function canJoin({ changes, context, isRetry }: UpdateIntent): boolean {
   return !isRetry && context === undefined && changes.length > 0 && !changes.some(removesSeen);
 }
@@ -148,7 +152,10 @@ function earlierAttempt(
   return requests?.memory.attemptSeen(requests.recordKey, requestId, record);
 }
 
-/** Returns true if the change removes only what the client has seen. Removal from a once-set is unconditional instead. */
+/**
+ * Returns true if the change removes only what the client has seen. A removal from a once-set doesn't
+ * qualify, because it is unconditional.
+ */
 function removesSeen(change: Change): boolean {
   switch (change.type) {
     case 'remove':

@@ -256,7 +256,10 @@ function hasValue(local: VersionedRecord | undefined): boolean {
   return local?.versions.some(({ value }) => value !== undefined) === true;
 }
 
-/** Returns the context that the write uses: the client's context or, for a blind overwrite, that of the local record. */
+/**
+ * Returns the context that the write uses. This is the client's context if there is one. A blind overwrite
+ * uses the context of the local record.
+ */
 function seenBy(causality: Causality, local: VersionedRecord | undefined): CausalContext {
   if (causality.kind === 'context') return causality.context;
   switch (causality.mode) {
@@ -311,8 +314,9 @@ function expiresAt(
 }
 
 /**
- * Returns the size limit that the record exceeds, if any. A write that doesn't grow the record is always accepted, so that clients
- * can resolve a record that merges have made too large. `bytesBefore` is 0 for a new key.
+ * Returns the size limit that the record exceeds, if any. A write that doesn't grow the record is always
+ * accepted, because merges can push a record over the limit, and clients must still be able to resolve its
+ * siblings. `bytesBefore` is 0 for a new key.
  */
 export function exceedsBounds(
   record: VersionedRecord,

@@ -5,8 +5,9 @@ import { contextOf, type VersionedRecord } from './record.ts';
 import { contextLength, contextTokenBytesMax } from './record-codec.ts';
 
 /**
- * Returns true if a write resolves siblings or removes data, and clients can still send the resulting context. Such a write may
- * make the record larger, because a new version stores the writer's whole clock.
+ * Returns true if a write is allowed although the key's context is too large. The write must resolve siblings
+ * or remove data. The resulting context must also fit in a token that clients can send. Such a write may make
+ * the record larger, because a new version stores the writer's whole clock.
  */
 export function mayExceedContext(
   before: VersionedRecord | undefined,

@@ -14,8 +14,9 @@
  *       [varint length, value]                                                  absent for a tombstone
  *     u32 CRC-32 of everything before it
  *
- * Format 2 is used if and only if the record's clock has compacted entries. That clock then uses the compacted form
- * (clock-codec.ts), and if the actor index of a version's dot refers to a compacted entry, the dot's epoch follows the index.
+ * Format 2 is used if and only if the record's clock has compacted entries. That clock then uses the
+ * compacted form (clock-codec.ts). If the actor index of a version's dot refers to a compacted entry, the
+ * dot's epoch follows the index.
  *
  * Formats 3 and 4 are formats 1 and 2 with a CRDT state (core/crdt/typed-state.ts) after the versions.
  */
@@ -154,7 +155,10 @@ function lengthOf({ clock, versions }: VersionedRecord, openLength: number): num
 const scratch = new ScratchWriter();
 const nothing = new Uint8Array(0);
 
-/** Encodes a state into a scratch buffer, which the next call overwrites. Measuring the state first would double the cost. */
+/**
+ * Encodes a state into a scratch buffer, which the next call overwrites. Computing the encoded size in
+ * advance would double the cost.
+ */
 function encodedState(state: TypedState, clock: VectorClock): Uint8Array {
   scratch.clear();
   encodeState(state, new StateWriter(scratch, clock));
@@ -288,7 +292,7 @@ export function isCounterInBounds({ replica, counter }: Dot): boolean {
   return counter <= (replica === revisionReplica ? counterMax : tokenCounterMax);
 }
 
-/** The size to which writes may grow a key's context, which is enough for about 300 actors. */
+/** The maximum size that a key's context may reach through writes. It is enough for about 300 actors. */
 export const contextBytesMax = 4096;
 
 /** The maximum size of a token from a client. A merge joins the clocks of up to 15 replicas, and the result must remain usable. */

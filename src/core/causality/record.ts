@@ -79,7 +79,10 @@ export function mergeRecords(
   return withState({ clock, versions: withoutClosed(versions, clock) }, state);
 }
 
-/** Returns true if `next` has a single new version that supersedes all of `record`. This is common and needs no allocation. */
+/**
+ * Returns true if `next` has a single new version that supersedes all of `record`. In this common case, the
+ * merge needs no allocation.
+ */
 function isSuccessor(next: VersionedRecord, record: VersionedRecord): boolean {
   if (next.versions.length !== 1 || next.state !== undefined || record.state !== undefined) return false;
   return !covers(record.clock, (next.versions[0] as Version).dot) && descends(next.clock, record.clock);
@@ -255,7 +258,10 @@ export function clockReaches(clock: VectorClock, context: CausalContext): boolea
   return descends(clock, context.clock) && context.dots.every((single) => covers(clock, single));
 }
 
-/** Returns the smallest clock that covers the context. It describes the writes known to exist, not the writes that were read. */
+/**
+ * Returns the smallest clock that covers the context. That clock may also cover writes that the client never
+ * read, so it shows only which writes exist.
+ */
 export function closureOf(context: CausalContext): VectorClock {
   return context.dots.reduce(withDot, context.clock);
 }

@@ -60,7 +60,10 @@ export interface RequestMemoryDependencies {
   readonly nameOf: (bytes: Uint8Array) => string;
 }
 
-/** The positions of an entry's numbers. They hold the request's first attempt and the time at which it was cached. */
+/**
+ * The indexes of the numeric fields in a `FlatMap` entry. The fields describe the request's first attempt and
+ * the time at which it was cached.
+ */
 const field = {
   replica: 0,
   epoch: 1,
@@ -77,16 +80,19 @@ const attemptsMax = 16;
 const none: readonly never[] = [];
 
 /**
- * A request takes 88 bytes plus its record key (the bucket name, one byte and the key) rounded up to a multiple of 8. The index adds
- * 16 to 32 bytes. With a record key of 24 bytes, 100,000 requests take 13.5 MB, all of it outside the JavaScript heap. A further
- * attempt at a request is rare, and takes about 250 bytes on the heap.
+ * Caches recent write attempts by request ID and key.
+ *
+ * Each request uses 88 bytes plus the length of its record key, rounded up to a multiple of 8. The record key
+ * consists of the bucket name, one byte and the key. The index adds 16 to 32 bytes. With 24-byte record keys,
+ * 100,000 requests use 13.5 MB, all outside the JavaScript heap. Additional attempts are rare, and each uses
+ * about 250 bytes on the heap.
  */
 export class RequestMemory {
   readonly #deps: RequestMemoryDependencies;
   readonly #options: RequestMemoryOptions;
   /** The key of an entry is the request ID followed by the record key. */
   readonly #entries: FlatMap;
-  /** The attempts after the first, by entry. */
+  /** Maps an entry to the second and later attempts of its request. */
   readonly #retries = new Map<number, RememberedAttempt[]>();
 
   constructor(dependencies: RequestMemoryDependencies, options: RequestMemoryOptions) {
@@ -99,7 +105,7 @@ export class RequestMemory {
     return this.#entries.size;
   }
 
-  /** The memory that the first attempts take. */
+  /** The memory used by the cache, excluding the attempts in `#retries`. */
   get bytes(): number {
     return this.#entries.bytes;
   }

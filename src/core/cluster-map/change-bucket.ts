@@ -56,7 +56,10 @@ export function addBucket(map: ClusterMap, bucket: Bucket): BucketChange {
   return withBuckets(map, (buckets) => [...buckets, added].sort((a, b) => (a.name < b.name ? -1 : 1)));
 }
 
-/** A new bucket is added to both arrangements of a change, so both must be able to hold its copies. */
+/**
+ * During a membership change, a new bucket is added to both the old and the new arrangement. Each arrangement
+ * must have enough members for the bucket's copies.
+ */
 function newBucketProblem(map: ClusterMap, bucket: Bucket): string | undefined {
   const arrangements = arrangementsOf(map);
   if (hasRegions(map) !== (bucket.copies !== undefined))
@@ -113,7 +116,7 @@ export function changeBucket(map: ClusterMap, name: string, wanted: BucketSettin
   return { kind: 'changed', map: beginChange(changed, split.next, { nodes: [], stores: [] }) };
 }
 
-/** Returns the bucket with the wanted replication factor, or an error message. */
+/** Returns the bucket with the requested replication factor, or an error message. */
 function placedByFactor(bucket: Bucket, wanted: BucketSettings): Bucket | string {
   const { replication = bucket.replication } = wanted;
   if ((wanted.copies ?? wanted.leaderRegion) !== undefined)
@@ -123,7 +126,7 @@ function placedByFactor(bucket: Bucket, wanted: BucketSettings): Bucket | string
   return { ...bucket, replication };
 }
 
-/** Returns the bucket with the wanted copies and leader region, or an error message. */
+/** Returns the bucket with the requested copies and leader region, or an error message. */
 function placedInRegions(bucket: Bucket, wanted: BucketSettings): Bucket | string {
   const { name, copies: before = {} } = bucket;
   const { replication = bucket.replication } = wanted;

@@ -51,9 +51,10 @@ export function mustCompare(
   changed: ChangedPartition,
   hasRegions = false,
 ): boolean {
-  // When a bucket's replication factor changes, its Merkle trees must be rebuilt from disk. Running anti-entropy during the copy
-  // phase ensures that the trees are ready before the joint phase. With regions, the number doesn't tell, and any class may have
-  // been split.
+  // When a bucket's replication factor changes, its Merkle trees must be rebuilt from disk. Running
+  // anti-entropy during the copy phase ensures that the trees are ready before the joint phase. In a cluster
+  // with regions, a class's number doesn't show whether the class was just split, so every class is treated
+  // as having new trees.
   const hasNewTrees = step === 'copy' && (hasRegions || ownerClass > copiesMax);
   return step === 'both' || hasNewTrees ? changed.other.includes(self) : isOnlyInOther(self, changed);
 }

@@ -36,7 +36,10 @@ export type PlannedChange = PlanRejection | Plan;
 
 export interface Plan {
   readonly kind: 'planned';
-  /** The present arrangement as the plan leaves it. With regions, its buckets may have new classes and default levels. */
+  /**
+   * The current arrangement, as it will be when the change starts. In a cluster with regions, the plan may
+   * give its buckets new owner classes and default levels.
+   */
   readonly present: Arrangement;
   readonly next: Arrangement;
   readonly moves: PlannedMoves;
@@ -44,7 +47,10 @@ export interface Plan {
   readonly notes: readonly string[];
 }
 
-/** Returns the map that starts a plan. Naming a region moves nothing, so that map also completes the plan. */
+/**
+ * Returns the map that starts a plan. A plan that only names the cluster's region moves no data, so the same
+ * map also completes it.
+ */
 export function startPlan(
   map: ClusterMap,
   { nameRegion }: ChangeRequest,
@@ -270,7 +276,10 @@ function lossNotes(map: ClusterMap, { lost = [] }: ChangeRequest, hash: Hash64):
   return notes;
 }
 
-/** Says what moves if no keys with the default replication factor do. */
+/**
+ * Describes which other buckets move data. It is called when the plan moves no keys that have the default
+ * replication factor.
+ */
 function otherMovesNote(
   map: ClusterMap,
   { buckets }: Arrangement,

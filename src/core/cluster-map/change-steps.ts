@@ -2,9 +2,9 @@
  * The sequence of maps in a membership change:
  *   no change -> `copy` -> `both` (joint) -> `tidy` (cleanup) -> no change
  *
- * The joint phase needs both replica sets for every request, so it falls back to the copy phase if a member is down. An abort is a
- * cleanup phase that keeps the current replicas. Even an abort from the copy phase needs a cleanup, because tombstones can't be
- * garbage-collected until members have dropped the records that they copied.
+ * The joint phase needs both replica sets for every request, so it falls back to the copy phase if a member
+ * is down. An abort is a cleanup phase that keeps the current replicas. An abort from the copy phase also
+ * needs a cleanup: members must drop the records that they copied before tombstones can be garbage-collected.
  */
 
 import { assert } from '../assert.ts';
@@ -63,7 +63,10 @@ export function beginChange(
   return followedBy(map, { present: map.present, change, lost: lostWith(map, lost.stores) });
 }
 
-/** Aborts the change in progress. In the cleanup phase it is too late to abort, so only `lost` is recorded. */
+/**
+ * Aborts the change in progress. If the change has reached the cleanup phase, it is too late to abort, and
+ * the new map only records `lost`.
+ */
 export function abortChange(
   map: ClusterMap,
   lost: { readonly nodes: readonly NodeId[]; readonly stores: readonly number[] },
@@ -139,7 +142,7 @@ export function nextStepOf(map: ClusterMap, { reports, awayMs }: ChangeReports):
   }
 }
 
-/** Returns the members that a phase waits for, which excludes those declared lost. */
+/** Returns the members that a phase waits for. Members that were declared lost are excluded. */
 export function neededMembers(
   map: Pick<ClusterMap, 'present' | 'change' | 'lost'>,
   reports: ReadonlyMap<NodeId, Pick<MemberReport, 'store'>>,

@@ -35,7 +35,10 @@ export interface LayoutChange {
   readonly other: Arrangement;
   /** Members that were declared lost. No phase waits for them. */
   readonly without?: readonly NodeId[];
-  /** The buckets that a replaced plan was copying to a region where the current plan gives them no copies. */
+  /**
+   * The buckets whose copying to a region was canceled. An earlier plan gave them copies in that region, and
+   * the plan that replaced it doesn't.
+   */
   readonly withdrawn?: readonly string[];
 }
 
@@ -52,8 +55,9 @@ export interface VoterEntry {
  */
 export interface VotingStore extends VoterEntry {
   /**
-   * The replica ID of the store that will replace the lost `store`. Until the replacement is in sync, a decision needs a majority
-   * of the replica set that contains the old store and a majority of the set that contains the new store.
+   * The replica ID of the store that will replace the lost `store`. Until the replacement is in sync, a
+   * decision needs two majorities: one in the replica set with the old store, and one in the set with the new
+   * store.
    */
   readonly next?: number;
   /** Set if an operator has accepted the loss of any data that only `store` held. */
@@ -95,7 +99,10 @@ export interface ClusterMap {
   readonly roundsFrom?: number;
   /** The highest owner class of any earlier map (`region-classes.ts`). Absent if the cluster has no regions. */
   readonly lastClass?: number;
-  /** The name that was given to the region of a cluster that was founded without regions. See `firstRegionOf`. */
+  /**
+   * If the cluster was created without regions, this is the name that its first region was given later. See
+   * `firstRegionOf`.
+   */
   readonly firstRegion?: string;
   /** The access control policy. If it is absent, access is unrestricted. */
   readonly access?: AccessPolicy;

@@ -5,8 +5,9 @@ import type { Hash64 } from '../layout/token.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 /**
- * The copies that survive the loss of some members, for the buckets with the lowest replication factor or, with regions, for the
- * buckets that are hit hardest.
+ * Counts the copies that survive the loss of some members. In a cluster without regions, the counts describe
+ * the buckets with the lowest replication factor. In a cluster with regions, they describe the worst-affected
+ * buckets.
  */
 export interface CopiesLeft {
   /** The replication factor. */

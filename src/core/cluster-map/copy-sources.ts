@@ -9,7 +9,7 @@ export interface CopyCounts {
 export interface CopyRequest {
   /** The partitions to copy. Completed ones are removed, so that a later attempt can resume. */
   readonly missing: Set<PartitionId>;
-  /** Updated during the copy. */
+  /** Progress counters, which are updated during the copy. */
   readonly counts: CopyCounts;
   /** Returns a partition's replica sets, one for each owner class that is being copied. */
   readonly ownersOf: (partition: PartitionId) => readonly (readonly NodeId[])[];
@@ -29,9 +29,10 @@ export interface ReachableNodes {
 const nearFactor = 3;
 
 /**
- * Returns the nodes to copy a partition from, in order of preference. `owners` has the current replica set of each owner class that
- * is being copied. Nodes that are in every set are preferred. Low-latency nodes come first, and each partition starts with a
- * different one of them, so that no single node has to send all the data and slow down its own clients.
+ * Returns the nodes to copy a partition from, in order of preference. `owners` has the current replica set of
+ * each owner class that is being copied. Nodes that are in every set are preferred. Low-latency nodes come
+ * first. Their order rotates by partition, so that no single node has to send all the data and slow down its
+ * own clients.
  */
 export function copySources(
   owners: readonly (readonly NodeId[])[],

@@ -39,7 +39,10 @@ export function hasNamesInUse({ deleted }: Pick<ClusterMap, 'deleted'>): boolean
   return deleted?.some(({ isGone }) => !isGone) === true;
 }
 
-/** Returns the bucket names released since `before`, the store's previous map. The store may still hold their old keys. */
+/**
+ * Returns the names of deleted buckets that have been released for reuse since `before`, the store's previous
+ * map. The store may still hold keys from those buckets.
+ */
 export function bucketsToForget(
   { deleted = [] }: Pick<ClusterMap, 'deleted'>,
   before: Pick<ClusterMap, 'deleted'> | undefined,

@@ -5,7 +5,7 @@ export interface PlanRejection {
   readonly reason: string;
 }
 
-/** Ends the planning of a change. `planChange` catches it and returns its `refusal`. */
+/** Thrown to reject a plan. `planChange` catches this error and returns its `refusal`. */
 export class PlanRejected extends Error {
   readonly refusal: PlanRejection;
   constructor(reason: string, cause: PlanRejection['cause'] = 'request') {

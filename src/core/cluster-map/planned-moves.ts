@@ -6,7 +6,10 @@ import { type Replication, replicationText } from '../layout/regions.ts';
 import type { Hash64 } from '../layout/token.ts';
 import type { Arrangement, ClusterMap, MapMember } from './cluster-map.ts';
 
-/** The data movement for buckets with the default replication factor or, with regions, summed over all distinct placements. */
+/**
+ * The data that a change moves. In a cluster without regions, the counts describe buckets with the default
+ * replication factor. In a cluster with regions, they are summed over all distinct placements.
+ */
 export interface PlannedMoves {
   /** The number of partition copies that move to another node. */
   readonly copies: number;
@@ -28,7 +31,7 @@ export interface PlannedMove {
 /** How a group of buckets is replicated before and after a change. */
 type ReplicationPair = readonly [before: Replication, after: Replication];
 
-/** Returns each distinct way in which a bucket's replication changes or stays the same. */
+/** Returns each bucket's replication before and after the change, without duplicate pairs. */
 export function replicationPairs(present: Arrangement, next: Arrangement): readonly ReplicationPair[] {
   const later = new Map(next.buckets.map((bucket) => [bucket.name, bucket]));
   const pairs = present.buckets.map((bucket): ReplicationPair => [bucket, later.get(bucket.name) ?? bucket]);

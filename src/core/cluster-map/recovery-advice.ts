@@ -22,7 +22,10 @@ export function clusterRecoveryAdvice(map: ClusterMap, storeOf: StoreOf): string
   return adviceFor(map, replaced, 'the cluster cannot change its members or buckets');
 }
 
-/** Returns advice if most replicas of a linearizable key have new stores, and no operator has accepted the possible data loss. */
+/**
+ * Returns recovery advice if most replicas of a linearizable key have new stores. A replica doesn't count if
+ * an operator has already accepted the loss of its old store.
+ */
 export function keyRecoveryAdvice(
   map: ClusterMap,
   replicas: readonly NodeId[],

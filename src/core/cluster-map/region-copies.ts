@@ -1,4 +1,7 @@
-/** The rules for a bucket's copies in a cluster with regions. Plans and bucket changes share them. */
+/**
+ * The rules for a bucket's copies in a cluster with regions. The same rules apply to membership plans and to
+ * bucket changes.
+ */
 
 import type { Bucket } from '../layout/bucket.ts';
 import { copiesMax } from '../layout/owner-class.ts';
@@ -18,18 +21,25 @@ import {
   targetOf,
 } from './cluster-map.ts';
 
-/** Returns the bucket with new copies. A linearizable bucket keeps its leaders in their region if it still has copies there. */
+/**
+ * Returns the bucket with the given copies. A linearizable bucket keeps its leader region as long as the
+ * bucket still has copies there.
+ */
 export function withCopies(bucket: Bucket, copies: RegionCopies): Bucket {
   const { leaderRegion, ...rest } = bucket;
   const changed = { ...rest, ...replicationOf(copies) };
   const before = bucket.conflictPolicy === 'linearizable' ? leaderRegionOf(bucket) : undefined;
   if (before === undefined || changed.copies?.[before] === undefined) return changed;
-  // Name the region only if necessary, because that moves the ordinary buckets of the same class to a new class.
+  // Set `leaderRegion` only if necessary. Setting it forces the non-linearizable buckets in the same owner
+  // class into a new class.
   const isImplied = leaderRegion === undefined && leaderRegionOf(changed) === before;
   return isImplied ? changed : { ...changed, leaderRegion: before };
 }
 
-/** Returns true if the operator must choose the bucket's default level, because QUORUM starts to wait for another region. */
+/**
+ * Returns true if a non-linearizable bucket expands from one region to several. The operator must then choose
+ * its default level, because QUORUM requests may start to wait for another region.
+ */
 export function gainsSecondRegion(before: Bucket, after: Bucket): boolean {
   const regionsIn = ({ copies = {} }: Bucket): number => Object.keys(copies).length;
   return after.conflictPolicy !== 'linearizable' && regionsIn(before) === 1 && regionsIn(after) > 1;
@@ -71,8 +81,9 @@ export function withSplitClasses(
 }
 
 /**
- * Returns the region for a bucket that has a replication factor instead of copies. This is the region that the cluster had before it
- * gained others or, failing that, the one with the most copies of the `default` bucket.
+ * Returns the region in which to place a bucket that specifies only a replication factor. This is
+ * `firstRegion` if the map names one and that region still exists. Otherwise, it is the region with the most
+ * copies of the `default` bucket.
  */
 export function firstRegionOf(map: Pick<ClusterMap, 'present' | 'change' | 'firstRegion'>): string {
   const { members, buckets } = targetOf(map);
@@ -91,7 +102,10 @@ export function withdrawnField(replaced: LayoutChange, next: Arrangement): Pick<
   return names.size === 0 ? {} : { withdrawn: [...names].sort() };
 }
 
-/** In the cleanup phase, returns the buckets that the region may have stored or copied, but has no copies of anymore. */
+/**
+ * Returns the buckets that the region must drop in the cleanup phase. They no longer have copies in the
+ * region, but its members may have stored or copied their data.
+ */
 export function bucketsLeaving(
   { present, change }: Pick<ClusterMap, 'present' | 'change'>,
   region: string,

@@ -18,7 +18,10 @@ export interface RegionLoss {
   readonly lostBuckets: string[];
 }
 
-/** `voters` is empty for map 1, where a majority of the members must remain. The result is empty if there are no regions. */
+/**
+ * Returns the effect of losing each region, or an empty list if there are no regions. For map 1, `voters` is
+ * empty and every member counts as a voter.
+ */
 export function regionLosses({ members, buckets }: Arrangement, voters: readonly VoterEntry[]): RegionLoss[] {
   const voting = members.filter(({ id }) => voters.length === 0 || voters.some(({ node }) => node === id));
   return regionsOf(members).map((region) => {
@@ -46,7 +49,10 @@ function fateOf({ replication, copies }: Bucket, region: string): Fate {
   return replication - lost >= quorumOf(replication) ? 'available' : 'durable';
 }
 
-/** Returns the regions that store data and have no members left once `lost` is declared lost too. */
+/**
+ * Returns the regions that would lose their last member if the nodes in `lost` were declared lost. Only
+ * regions that store data count.
+ */
 export function regionsGivenUp({ present, change }: ClusterMap, lost: readonly NodeId[]): readonly string[] {
   const gone = [...(change?.without ?? []), ...lost];
   return regionsOf(present.members.filter(({ id }) => lost.includes(id))).filter(
@@ -56,7 +62,10 @@ export function regionsGivenUp({ present, change }: ClusterMap, lost: readonly N
   );
 }
 
-/** Returns the losses after a change to `next`, with the voters that the cluster chooses if all members are up. */
+/**
+ * Returns the effect of losing each region after the cluster has changed to `next`. It assumes that all
+ * members are up when the new voters are chosen.
+ */
 export function plannedLosses({ deciders: before }: ClusterMap, next: Arrangement): RegionLoss[] {
   const storeOf = (id: NodeId): number => before.find(({ node }) => node === id)?.store ?? 1;
   return regionLosses(next, chooseVoters({ members: next.members, before, storeOf, lost: [] }));

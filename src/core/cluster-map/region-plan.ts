@@ -9,11 +9,11 @@ import { gainsSecondRegion, regionCopiesProblem, withCopies, withSplitClasses } 
 export const majorityLevels = ['quorum', 'local-quorum', 'each-quorum'] as const;
 
 export interface RegionRequest {
-  /** Gives a cluster without regions its first region. */
+  /** The name for the first region of a cluster that has no regions yet. */
   readonly nameRegion?: string;
   /** The new copies by bucket name. `*` stands for all other buckets. */
   readonly copies?: Readonly<Record<string, RegionCopies>>;
-  /** The default level of the buckets that gain their second region. */
+  /** The default consistency level for buckets that expand from one region to several. */
   readonly level?: (typeof majorityLevels)[number];
   /** The regions to remove, with their members and copies. */
   readonly removeRegions?: readonly string[];
@@ -45,7 +45,10 @@ export function namedArrangement(map: ClusterMap, region: string): Arrangement {
   };
 }
 
-/** Throws PlanRejected unless the node's region suits the cluster and, if it replaces a member, that member. */
+/**
+ * Throws PlanRejected if a joining node's region is invalid. The node must have a region if and only if the
+ * cluster has regions. A replacement must be in the same region as the member that it replaces.
+ */
 export function checkRegionOf(map: ClusterMap, { id, region }: MapMember, replaced?: MapMember): void {
   if (region !== undefined && !hasRegions(map))
     throw new PlanRejected(`${id} is in the region ${region}, but ${unnamed}`, 'state');
@@ -75,7 +78,7 @@ export function checkRegionRequest(map: ClusterMap, { copies, level, removeRegio
 }
 
 export interface RegionPlan {
-  /** The present arrangement, with the classes and default levels that it has once the change starts. */
+  /** The current arrangement, with the owner classes and default levels that apply once the change starts. */
   readonly present: Arrangement;
   readonly next: Arrangement;
   readonly notes: readonly string[];
@@ -94,9 +97,11 @@ export function planRegions(map: ClusterMap, target: Arrangement, request: Regio
       `choose the default level of ${namesOf(spreading)}, which would span regions: --level local-quorum keeps requests in their region, and --level quorum keeps reads consistent across regions but makes every request wait for another region`,
     );
   }
-  // The level applies from the start of the change. In one region, all three levels mean the same, so nothing changes before the
-  // joint phase, or after an abort. If the level applied only afterward, a LOCAL_QUORUM read in the new region could miss a QUORUM
-  // write that the same client made in the joint phase.
+  // Apply the new default level as soon as the change starts. Otherwise, a client could write at QUORUM in
+  // the joint phase, and then miss its own write with a LOCAL_QUORUM read in the new region.
+  //
+  // Applying the level early is harmless. Before the joint phase, or after an abort, the bucket is served
+  // from a single region. QUORUM, LOCAL_QUORUM and EACH_QUORUM are then equivalent.
   const leveled = (each: Bucket): Bucket =>
     level !== undefined && spreading.some(({ name }) => name === each.name)
       ? {
@@ -146,7 +151,7 @@ function levelNotes(spreading: readonly Bucket[], level: RegionRequest['level'])
   ];
 }
 
-/** Points out new regions that get no copies, in case the operator forgot `--copies`. */
+/** Warns about new regions that get no copies, in case the operator forgot `--copies`. */
 function idleNotes({ present }: ClusterMap, { members, buckets }: Arrangement): readonly string[] {
   const known = regionsOf(present.members);
   return regionsOf(members)

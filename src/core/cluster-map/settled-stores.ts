@@ -1,9 +1,10 @@
 /**
- * Records, for each store, the newest epoch that had no writes left in hints when the last membership change ended.
+ * Records each store's settled epoch as of the end of the last membership change.
  *
- * A member may accept a write at ANY for a key that it doesn't replicate. It assigns a dot from its own store and keeps the write
- * as a hint. Before any replica has seen the write, a client can use its context to delete the value through another node. The
- * resulting tombstone must never be garbage-collected, because the hint could still arrive.
+ * A member may accept a write at ANY for a key that it doesn't replicate. It assigns a dot from its own store
+ * and keeps the write as a hint. Before any replica has seen the write, a client can use the write's context
+ * to delete the value through another node. The resulting tombstone must never be garbage-collected, because
+ * the hint could still arrive.
  *
  * Once a change moves a key away from a replica, that replica's ordinary writes look just like such hinted writes. To tell the two
  * apart, each member ends a change by reporting its settled epoch: the newest epoch with no writes left in hints.
@@ -19,7 +20,7 @@ export interface SettledStore {
   readonly newest: number;
 }
 
-/** Returns true if it is certain that none of the actor's writes are still waiting in its store as undelivered hints. */
+/** Returns true if none of the actor's writes can still be waiting in its store as an undelivered hint. */
 export function isSettled(settled: readonly SettledStore[] | undefined, actor: Actor): boolean {
   const known = settled?.find(({ store }) => storeOf(store) === storeOf(actor.replica));
   return known !== undefined && epochPlace(known.store, actor) <= known.newest;

@@ -4,8 +4,8 @@
  * A level is met within groups of nodes. A key normally has one group, its N replicas. During a membership change it has two, the
  * old and the new replicas, and the level must be met in each. A node that is in both groups counts in both.
  *
- * In a cluster with regions, the local levels narrow each replica set to its local set (`localSetOf`), and EACH_QUORUM splits each
- * set into one group per region.
+ * In a cluster with regions, LOCAL_ONE and LOCAL_QUORUM count only the local replicas of each replica set
+ * (`localSetOf`). EACH_QUORUM splits each replica set into one group per region.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -61,10 +61,12 @@ export interface ResponseGroup {
 
 export type Demand = Omit<ResponseGroup, 'nodes'>;
 
-/** Returns a node's region. Functions that take a `RegionOf` get `undefined` instead if the cluster has no regions. */
+/**
+ * Returns a node's region. If the cluster has no regions, callers pass `undefined` in place of this function.
+ */
 export type RegionOf = (node: NodeId) => string | undefined;
 
-/** Returns the replicas in the region, or all of them if the region has none. */
+/** Returns the replicas in the region. If the region has no replica, returns all replicas. */
 export function localSetOf(
   replicas: readonly NodeId[],
   region: string | undefined,
@@ -121,8 +123,9 @@ export function restoreResponsesOf(n: number): number {
 }
 
 /**
- * Returns the responses needed to replace a corrupt record. Only the groups that contain the corrupt replica have to respond. The
- * replica may have acknowledged a write as part of a global majority or of its region's majority, so both kinds must be overlapped.
+ * Returns the responses needed to replace a corrupt record. Only the groups that contain the corrupt replica
+ * have to respond. The replica may have acknowledged a write as part of a global majority or of its region's
+ * majority, so the responses must overlap both kinds of majority.
  */
 export function restoreGroupsOf(
   owners: readonly (readonly NodeId[])[],
@@ -136,8 +139,8 @@ export function restoreGroupsOf(
 const quorum: Strength = { kind: 'level', level: 'quorum' };
 
 /**
- * Returns the quorum level with the same reach as `strength`: LOCAL_QUORUM for the local levels, EACH_QUORUM for itself, and QUORUM
- * for all others. An operation uses it for the reads that it makes on its own, so that a local request stays in its region.
+ * Returns the quorum level for an operation's internal reads, chosen so that a local request stays in its
+ * region. The local levels map to LOCAL_QUORUM, EACH_QUORUM is unchanged, and all other levels map to QUORUM.
  */
 export function quorumLevelOf(strength: Strength): Strength {
   const { region } = strength;
@@ -146,7 +149,10 @@ export function quorumLevelOf(strength: Strength): Strength {
   return strength.kind === 'level' && strength.level === 'each-quorum' ? strength : { ...quorum, region };
 }
 
-/** Returns the most responses that any group needs, and the region if all groups are limited to the same one. */
+/**
+ * Returns the highest number of responses that any group needs. The result has a region only if all groups
+ * are limited to that region.
+ */
 export function demandOf(groups: readonly ResponseGroup[]): Demand {
   let region = groups[0]?.region;
   for (const group of groups) if (group.region !== region) region = undefined;
@@ -272,8 +278,9 @@ export function mostResponses(groups: readonly ResponseGroup[]): number {
 }
 
 /**
- * Returns the level of a bulk operation in a cluster with regions. The default is EACH_QUORUM, because QUORUM can miss a write at
- * LOCAL_QUORUM. `isLocal` gives up the other regions' recent writes, so that the operation works while they are unreachable.
+ * Returns the level of a bulk operation in a cluster with regions. The default is EACH_QUORUM, because QUORUM
+ * can miss a write at LOCAL_QUORUM. `isLocal` selects LOCAL_QUORUM, which works while other regions are
+ * unreachable but may miss their recent writes.
  */
 export function bulkLevelOf(isLocal: boolean | undefined): ConsistencyLevel {
   return isLocal === true ? 'local-quorum' : 'each-quorum';

@@ -22,8 +22,9 @@ import {
 export type WriteOutcome = 'not-a-write' | 'not-applied' | 'unknown';
 
 /**
- * These reasons prove that the replica did nothing: `not-sent`, `overloaded`, `refused`, `outdated` (the record may predate
- * garbage-collected tombstones) and `wrong-layout` (the replica has a different cluster map). The others do not.
+ * These reasons prove that the replica did nothing: `not-sent`, `overloaded`, `refused`, `outdated` (the
+ * record may predate garbage-collected tombstones) and `wrong-layout` (the replica has a different cluster
+ * map). After any other failure, assume that the replica may have executed the request.
  */
 export type ReplicaFailureReason =
   | 'not-sent'
@@ -35,7 +36,7 @@ export type ReplicaFailureReason =
   | 'not-synced'
   | 'refused'
   | 'outdated'
-  /** The store started empty, and serves no reads of the bucket yet. */
+  /** The replica's store started empty and doesn't serve reads of this bucket yet. */
   | 'syncing'
   | 'wrong-layout';
 

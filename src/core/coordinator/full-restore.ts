@@ -1,7 +1,8 @@
 /**
- * Decides when stores that are still syncing may help to restore a corrupt record. Such a store may lack acknowledged writes, so it
- * normally doesn't count. However, it may be unable to finish syncing until the record is restored. If every replica responds,
- * waiting gains nothing, because syncing would only copy records that the restore already merges.
+ * Decides when stores that are still syncing may help to restore a corrupt record. Such a store may lack
+ * acknowledged writes, so it normally doesn't count. However, it may be unable to finish syncing until the
+ * record is restored. If every replica responds, there is no reason to wait for the sync: it would copy only
+ * records that the restore merges anyway.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -9,8 +10,11 @@ import type { ResponseGroup } from './consistency-level.ts';
 import type { ReadCore } from './read-core.ts';
 
 /**
- * Returns the responses that a restore needs if it also reads the syncing stores: `restoreFrom`, plus every intact replica. Returns
- * `undefined` if the finished `read` didn't need those stores, or if any replica didn't respond to it.
+ * Returns the responses required for a restore that also reads the syncing stores. Such a restore must
+ * satisfy `restoreFrom` and hear from every intact replica.
+ *
+ * Returns `undefined` if the completed `read` is sufficient without the syncing stores. Also returns
+ * `undefined` if any replica failed to respond to that read.
  */
 export function fullRestoreGroupsOf(
   read: Pick<ReadCore, 'answered' | 'merged' | 'failures' | 'isCorrupt' | 'canRestore'>,

@@ -50,7 +50,10 @@ export interface ReadCoreOptions {
   readonly minContext: CausalContext | undefined;
   readonly policy: ConflictPolicy;
   readonly digestOf: (record: VersionedRecord) => Digest;
-  /** The intact replicas that must respond before a corrupt record is replaced. If `undefined`, it is never replaced. */
+  /**
+   * The intact replicas that must respond before a corrupt record is replaced. If this option is `undefined`,
+   * a corrupt record is never replaced.
+   */
   readonly restoreFrom: readonly ResponseGroup[] | undefined;
 }
 
@@ -93,7 +96,10 @@ export class ReadCore {
   #groupBits: readonly number[] | undefined;
   #blockingRepair: boolean;
   #merged: Held | undefined;
-  /** True if the search for `minContext` no longer waits for the replicas in the groups before it queries the others. */
+  /**
+   * True if the search for `minContext` may query replicas outside the groups without waiting for those
+   * inside.
+   */
   #isWidened = false;
 
   constructor(options: ReadCoreOptions) {
@@ -211,7 +217,10 @@ export class ReadCore {
     return next.length === 0 ? { kind: 'wait' } : this.#ask(next);
   }
 
-  /** Lets the search for `minContext` go beyond the groups, even if a slow replica in the groups has not responded. */
+  /**
+   * Lets the search for `minContext` query replicas outside the groups without waiting for a slow replica
+   * inside them.
+   */
   widen(): void {
     this.#isWidened = true;
   }
@@ -273,7 +282,10 @@ export class ReadCore {
     return this.#responses.size;
   }
 
-  /** The response counts of the first group that has too few responses, or of the first group if the level is met. */
+  /**
+   * The response counts of the first group that has too few responses. If the level is met, the counts
+   * describe the first group.
+   */
   get shortfall(): Shortfall {
     const hasResponded = (node: NodeId): boolean => this.#responses.has(node);
     const group = lackingGroup(this.#groups, hasResponded) ?? (this.#groups[0] as ResponseGroup);
@@ -289,7 +301,10 @@ export class ReadCore {
     return { kind: 'ask', records: first.slice(0, 1), digests: first.slice(1) };
   }
 
-  /** Looks for `minContext` on the rest of the groups, then on all other replicas. Gives up only after all have responded. */
+  /**
+   * Searches for a record that covers `minContext`. The search queries the remaining replicas in the groups
+   * first, and then the replicas outside them. It fails only when no request is outstanding.
+   */
   #reach(): ReadStep {
     const isAwaiting = this.#awaitedBits !== 0;
     const spareBits = this.#memberBits & ~this.#askedBits;
@@ -368,7 +383,10 @@ export class ReadCore {
     this.#restored.set(node, digest);
   }
 
-  /** Picks the fewest additional replicas that satisfy every group, in order of preference. Returns `undefined` if it can't. */
+  /**
+   * Picks the fewest additional replicas that satisfy every group, in order of preference. Returns
+   * `undefined` if too few replicas remain.
+   */
   #toAsk(promisedBits: number): readonly NodeId[] | undefined {
     const nodes: NodeId[] = [];
     let bits = promisedBits;
@@ -381,7 +399,10 @@ export class ReadCore {
     return nodes;
   }
 
-  /** Returns the unqueried replica that belongs to the most groups still short of responses. The first candidate wins a tie. */
+  /**
+   * Returns the best replica to query next. Each unqueried replica is ranked by how many of its groups still
+   * need responses. The first candidate wins a tie.
+   */
   #mostHelpful(bits: number): NodeId | undefined {
     const { candidates } = this.#options;
     let best: NodeId | undefined;

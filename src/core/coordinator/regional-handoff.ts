@@ -6,7 +6,10 @@
 import type { NodeId } from '../identity.ts';
 import { countIn, type RegionOf, type ResponseGroup } from './consistency-level.ts';
 
-/** Returns how many of the replicas can each get a fallback node of their own. */
+/**
+ * Returns how many of the replicas can be assigned a fallback node in their own region. Each fallback node
+ * covers at most one replica.
+ */
 export function replaceable(
   replicas: readonly NodeId[],
   fallbacks: readonly NodeId[],
@@ -20,7 +23,10 @@ export function replaceable(
   }).length;
 }
 
-/** Returns the first group that needs a replica outside the region. Hints that are stored in the region can't satisfy it. */
+/**
+ * Returns the first group that needs a replica outside the region. Hints that are stored in the region can't
+ * satisfy such a group.
+ */
 export function groupBeyond(
   groups: readonly ResponseGroup[],
   region: string | undefined,

@@ -1,7 +1,10 @@
 /**
- * Decides how a write reaches the replicas in other regions. One copy goes to a relay in each region, which forwards it. If the
- * consistency level depends on a relay that fails, names too few replicas or is slow, the coordinator contacts that region's
- * replicas directly. `WriteCore` counts the individual replicas either way.
+ * Decides how a write reaches the replicas in other regions. The coordinator sends one copy to a relay in
+ * each region, and the relay forwards it to the other replicas there.
+ *
+ * A relay may fail, respond slowly or report too few acknowledgments. If the consistency level depends on
+ * that relay, the coordinator then contacts the region's replicas directly. With or without a relay,
+ * `WriteCore` counts each replica individually.
  */
 
 import type { NodeId } from '../identity.ts';
@@ -11,7 +14,10 @@ import type { ReplicaState } from './write-core.ts';
 /** The route of a write to another region. */
 export interface RegionRoute {
   readonly region: string;
-  /** A replica of the key or, if none is up, a learner. */
+  /**
+   * The node that forwards the write. It is normally a replica of the key. If no replica in the region is up,
+   * it may be a learner.
+   */
   readonly relay: NodeId;
   /** The key's replicas in the region, excluding learners. The first one gets the hint if the relay fails. */
   readonly replicas: readonly NodeId[];
@@ -64,7 +70,10 @@ function rotated(nodes: readonly NodeId[], by: number): readonly NodeId[] {
 /** Tracks the relays of one write. */
 export class RelayCore {
   readonly #groups: readonly ResponseGroup[];
-  /** The routes whose replicas count toward the level and have not been contacted directly. */
+  /**
+   * The routes that the coordinator could still bypass. Their replicas count toward the level and haven't
+   * been contacted directly.
+   */
   #indirect: readonly RegionRoute[];
   readonly #ended: RegionRoute[] = [];
   #isSlow = false;
@@ -76,17 +85,25 @@ export class RelayCore {
     );
   }
 
-  /** False if direct sends can't help the write, as at a local level. */
+  /**
+   * False if contacting remote replicas directly can't help to meet the level, for example at LOCAL_QUORUM.
+   */
   get mayGoDirect(): boolean {
     return this.#indirect.length > 0;
   }
 
-  /** Records that the relay has responded or failed. Report the replicas that it named to `WriteCore` first. */
+  /**
+   * Records that the relay has responded or failed. The caller must first report the replicas in the relay's
+   * response to `WriteCore`.
+   */
   ended(route: RegionRoute): void {
     this.#ended.push(route);
   }
 
-  /** Records that the hedging delay has passed, so that no outstanding response can be relied on. */
+  /**
+   * Records that the hedging delay has passed. From then on, `stranded` assumes that outstanding responses
+   * won't arrive.
+   */
   slow(): void {
     this.#isSlow = true;
   }
@@ -97,8 +114,8 @@ export class RelayCore {
   }
 
   /**
-   * Returns the routes whose silent replicas must be contacted directly, because a group can't otherwise get its responses. Report
-   * each of them with `bypassed`.
+   * Returns the routes that the coordinator must bypass for every group to get enough responses. For each
+   * route, the caller must contact the replicas that haven't responded, and then call `bypassed`.
    */
   stranded(stateOf: (replica: NodeId) => ReplicaState): readonly RegionRoute[] {
     const stranded = new Set<RegionRoute>();
@@ -119,7 +136,7 @@ export class RelayCore {
   }
 }
 
-/** Prevents a short stall from tripling the traffic between nearby regions. */
+/** The minimum hedging delay. It prevents a short stall from tripling the traffic between nearby regions. */
 const hedgeMsMin = 100;
 
 /** Returns how long a write waits for its relays before it contacts their replicas directly. */

@@ -1,16 +1,18 @@
 /**
- * Limits the background relays that are in flight to one node. A write that doesn't fit leaves a hint instead.
+ * Limits the relayed background writes that are in flight to one node. A write that exceeds a limit is stored
+ * as a hint instead.
  *
- * The limit on delay matters most. It keeps the queue of a slow link short, so that anti-entropy and hints, which share the link,
- * still make progress, and so that relays don't time out after they have used up bandwidth. If a link stalls, the node holds only
- * the writes of the first moments in memory.
+ * The delay limit matters most, because it keeps the queue on a slow link short. This has three benefits:
+ * - Anti-entropy and hinted handoff, which share the link, still make progress.
+ * - Relayed writes don't use bandwidth only to time out.
+ * - If the link stalls, only the writes from the start of the stall are held in memory.
  */
 
 export interface RelayLimits {
   readonly callsMax: number;
-  /** A record that exceeds this size is sent on its own. */
+  /** The maximum number of bytes in flight. A larger record is admitted only if nothing else is in flight. */
   readonly bytesMax: number;
-  /** No relay is admitted while an earlier one has been in flight for longer than this. */
+  /** New writes are not admitted while the oldest write has been in flight for longer than this. */
   readonly delayMsMax: number;
 }
 
@@ -21,7 +23,7 @@ export interface RelayFlight {
 
 export class RelayWindow {
   readonly #limits: RelayLimits;
-  /** Oldest first. */
+  /** The writes in flight, oldest first. */
   readonly #flights = new Set<RelayFlight>();
   #bytes = 0;
 

@@ -33,7 +33,10 @@ export interface WriteCoreOptions {
   readonly groups: readonly ResponseGroup[];
   /** True if only fsynced acknowledgments count. */
   readonly syncedOnly: boolean;
-  /** For sloppy handoff, the fallback nodes in order of preference. A hint stored for a replica counts as its response. */
+  /**
+   * For sloppy handoff, the fallback nodes in order of preference. A hint stored for a replica counts as that
+   * replica's response.
+   */
   readonly fallbacks?: readonly NodeId[];
   /** For sloppy handoff, the replicas that are probably down. They may still respond, but the write doesn't wait for them. */
   readonly down?: readonly NodeId[];
@@ -52,7 +55,10 @@ export interface FallbackNode {
 
 const none: readonly never[] = [];
 
-/** Every write creates an instance, so lists are allocated only on failure. */
+/**
+ * Every write creates an instance of this class, so its lists are allocated only if a replica fails or is
+ * down.
+ */
 export class WriteCore {
   readonly #options: WriteCoreOptions;
   /** One bitmask per group (see `bitsOfGroups`). In every bitmask of this class, bit i represents `homes[i]`. */
@@ -171,7 +177,8 @@ export class WriteCore {
       isMet = false;
       const silent = countBits(this.#silentBits & bits);
       if (held + silent >= responses) continue;
-      // The total may be too high, because a replica is counted twice while both it and its fallback node have yet to respond.
+      // The total may be too high. A replica is counted twice if its own response and its fallback node's
+      // response are both pending.
       const asked = countBits(this.#askedBits & bits);
       const toAsk = this.#replaceableIn(bits);
       if (held + silent + asked + toAsk < responses) return { kind: 'unmet' };
@@ -190,7 +197,10 @@ export class WriteCore {
     return this.#silentBits === 0;
   }
 
-  /** The counts of the first group that is short of responses. If no group is short, the first group's counts. */
+  /**
+   * The response counts of the first group that has too few responses. If the level is met, the counts
+   * describe the first group.
+   */
   get shortfall(): Shortfall {
     const { groups } = this.#options;
     const heldBits = this.#ackedBits | this.#hintedBits;
@@ -223,9 +233,10 @@ export class WriteCore {
   }
 
   /**
-   * Removes a replica that `fallback` may replace from `#missing`, and returns it. It picks the replica that belongs to the most
-   * groups that need more responses. A group needs more if its received and expected responses don't meet the level. Replicas that
-   * are probably down are not expected to respond.
+   * Picks the replica that `fallback` should store a hint for, and removes that replica from `#missing`. Each
+   * replica is ranked by how many of its groups need more responses. A group needs more if its received and
+   * expected responses together don't meet the level. Replicas that are probably down are not expected to
+   * respond.
    */
   #takeMissing(fallback: NodeId): NodeId | undefined {
     const { groups, regionOf } = this.#options;

@@ -1,4 +1,7 @@
-/** The results of a write on the node that creates its version, which is a replica or a fallback node. */
+/**
+ * The possible results of a write on the node that creates the new version. That node is a replica or a
+ * fallback node.
+ */
 
 import type { Dot } from '../causality/clocks.ts';
 import type { AppliedWrite, WriteDecision } from '../causality/coordinated-write.ts';

@@ -45,6 +45,6 @@ export interface DataType<State, Change, Value> {
   /** Returns the number of members in the state, or 0 for a type without members. */
   sizeOf(state: State): number;
   encode(state: State, writer: StateWriter): void;
-  /** Throws MalformedError. */
+  /** Throws MalformedError if the encoding is invalid. */
   decode(reader: StateReader): State;
 }

@@ -14,8 +14,9 @@ export type DotStore<Entry extends Dot = Dot> = readonly Entry[];
 export const noDots: readonly never[] = [];
 
 /**
- * Keeps an entry if both sides have it, or if the other side has not seen it. Entries that hold a value need `isPreferred`, which
- * chooses between two values under a reused dot (see causality/record.ts).
+ * Merges two dot stores. An entry survives if both stores have it. It also survives if one store has it and
+ * the other store hasn't seen its dot. If entries hold values, pass `isPreferred` to choose between two
+ * values that share a reused dot (see causality/record.ts).
  */
 export function mergeDots<Entry extends Dot>(
   a: DotStore<Entry>,

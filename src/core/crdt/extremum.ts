@@ -1,7 +1,8 @@
 /**
- * Maximum and minimum registers. A change replaces all the entries that its replica has seen with one entry that holds the extreme
- * value. A register therefore has several entries only after concurrent changes. If a change is concurrent with the field's
- * removal, the change may carry over the maximum or minimum from before the removal.
+ * Maximum and minimum registers. A change replaces all the entries on its replica with a single entry, which
+ * holds the maximum or minimum. A register therefore has several entries only after concurrent changes. If a
+ * change is concurrent with the field's removal, the change may carry over the maximum or minimum from before
+ * the removal.
  */
 
 import type { Dot } from '../causality/clocks.ts';

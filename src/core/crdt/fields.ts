@@ -64,7 +64,10 @@ export type Path = readonly Uint8Array[];
 export interface Field {
   readonly path: Path;
   readonly type: TypeName;
-  /** The dots of the writes to this field that haven't been removed or superseded. The field exists only if there are any. */
+  /**
+   * The dots of the writes to this field that haven't been removed or superseded. The field exists only if it
+   * has at least one dot.
+   */
   readonly dots: DotStore;
   readonly state: unknown;
 }
@@ -100,7 +103,8 @@ export function changeFields(fields: Fields, change: Change, write: Write): Fiel
   const at = positionOf(fields, target);
   const found = fields[at];
   const before = found !== undefined && isSameField(found, target) ? found : target;
-  // A counter that was removed on another replica may still have its old rows after a merge, so clear them before reusing it.
+  // If another replica removed this counter, its old rows may have survived a merge. Clear those rows before
+  // reusing the counter.
   const start = before.dots.length > 0 ? before.state : type.clear(before.state, () => true);
   const changed = { ...before, dots: [write.dot], state: type.change(start, change.change, write) };
   return fields.toSpliced(at, before === found ? 1 : 0, changed);
@@ -170,7 +174,7 @@ export function encodeFields(fields: Fields, writer: StateWriter): void {
   }
 }
 
-/** Throws MalformedError. */
+/** Throws MalformedError if the encoding is invalid. */
 export function decodeFields(reader: StateReader): Fields {
   return reader.list(compareFields, () => {
     const path: Uint8Array[] = [];

@@ -58,7 +58,7 @@ export class KnownUpdate implements Dot {
     writer.u32(this.fingerprint);
   }
 
-  /** Throws MalformedError. */
+  /** Throws MalformedError if the encoding is invalid. */
   static decode(reader: StateReader, changedAt: number): KnownUpdate {
     const actor = reader.actor();
     const counter = reader.counter(actor);

@@ -24,15 +24,17 @@ import { mergeSorted } from './merge-sorted.ts';
 import type { StateReader, StateWriter } from './state-codec.ts';
 
 /**
- * The expiry of a state. In a merge, the most recently set expiry normally wins. `isFirst` marks an expiry that a replica set when
- * it created the key, because it had no state for that key. The key may already have existed on other replicas, so such an expiry
- * loses to one that was set earlier.
+ * The expiry of a state. In a merge, the most recently set expiry normally wins. The exception is an initial
+ * expiry (`isFirst`), which a replica sets when it creates a key for which it has no state. The key may
+ * already exist on other replicas, so an initial expiry loses to any earlier initial expiry. It also loses to
+ * any expiry that is not initial.
  */
 export interface StateExpiry {
   readonly isFirst: boolean;
   /**
-   * When the expiry was set. A first expiry uses the wall clock, because merges compare it with another state's `expiresAt`. Any
-   * other expiry uses the hybrid clock, so that clock skew can't reorder touches. Releases up to 0.3.0 used the hybrid clock for both.
+   * When the expiry was set. An initial expiry uses the wall clock, because merges compare it with another
+   * state's `expiresAt`. Any other expiry uses the hybrid clock, so that clock skew can't reorder touches.
+   * Releases up to 0.3.0 used the hybrid clock for both.
    */
   readonly setAt: number;
   /** Microseconds since 1970, or `undefined` if the state never expires. */
@@ -51,7 +53,10 @@ export interface TypedState {
 /** The changes of one client request, which are applied atomically. */
 export interface Update {
   readonly changes: readonly Change[];
-  /** The expiry, or `undefined` for none. Unless `setsExpiry` is true, it applies only if the key has no live value. */
+  /**
+   * The expiry, or `undefined` for none. If `setsExpiry` is false, a key that has a live value keeps its
+   * current expiry.
+   */
   readonly expiresAt: number | undefined;
   readonly setsExpiry: boolean;
   readonly requestId: Uint8Array | undefined;
@@ -121,7 +126,7 @@ export function deleteState(state: TypedState, hasSeen: HasSeen, writtenAt: numb
   return { ...state, fields: clearFields(state.fields, [], hasSeen), changedAt };
 }
 
-/** Returns true if reads find a value. */
+/** Returns true if the state has at least one field and hasn't expired. */
 export function isLiveState({ fields, expiry: { expiresAt } }: TypedState, nowMicros: number): boolean {
   return (expiresAt === undefined || expiresAt > nowMicros) && fields.some(exists);
 }
@@ -163,7 +168,7 @@ export function encodeState(state: TypedState, writer: StateWriter): void {
   for (const update of updates) update.encode(writer, changedAt);
 }
 
-/** Throws MalformedError. */
+/** Throws MalformedError if the encoding is invalid. */
 export function decodeState(reader: StateReader): TypedState {
   const { lives, changedAt, expiry } = readHead(reader);
   const fields = decodeFields(reader);
@@ -205,9 +210,10 @@ function deathOfHead({ lives, changedAt, expiry: { setAt, expiresAt } }: Head): 
 }
 
 /**
- * Returns true if the first state expired or was deleted, and a replica that had never seen that state then recreated the key with
- * the second state. The old expiry must not apply to the new value. If several replicas recreate the key, the merge order may
- * decide what survives, but the replicas still converge.
+ * Returns true if the key was recreated after its old state, the first argument, had expired or been deleted.
+ * This applies only if the replica that created `recreated` had never seen the old state. The old expiry must
+ * not apply to the new value. If several replicas recreate the key, the merge order may decide what survives,
+ * but the replicas still converge.
  */
 function hasEndedBefore(
   { fields, expiry }: TypedState,
@@ -218,16 +224,19 @@ function hasEndedBefore(
   const next = recreated.expiry;
   if (!next.isFirst || next.expiresAt === expiry.expiresAt) return false;
   const isSetLater = (expiry.isFirst ? next.setAt : createdAt(recreated)) > expiry.setAt;
-  // A deletion has only a hybrid timestamp, which can't be compared with `setAt`, so check what the deleted state has seen.
+  // A deletion has only a hybrid timestamp, which can't be compared with `setAt`. Use the vector clocks
+  // instead to check that the deleted state hasn't seen the recreated one.
   if (!fields.some(exists)) return isSetLater && !descends(clock, nextClock);
   if (expiry.expiresAt === undefined || expiry.expiresAt > next.setAt) return false;
-  // A touch may be dated in the future, but it wasn't meant for a value with which it shares no history.
+  // The timestamp of a touch may be in the future. Even so, the touch must not apply to a value that shares
+  // no history with the touched state.
   return isSetLater || (!expiry.isFirst && nextClock.every((actor) => counterOf(clock, actor) === 0));
 }
 
 /**
- * Returns the hybrid time at which a state with a first expiry was created, for comparison with touches. If the state doesn't
- * remember its first update, the wall-clock time serves as a lower bound.
+ * Returns the creation time of a state that still has its initial expiry. The time is on the hybrid clock, so
+ * it can be compared with the time of a touch. If the state doesn't remember its first update, the wall-clock
+ * time serves as a lower bound.
  */
 function createdAt({ expiry, updates: [oldest] }: TypedState): number {
   return oldest?.counter === 1 ? Math.max(expiry.setAt, oldest.writtenAt) : expiry.setAt;
@@ -240,7 +249,8 @@ function createdAt({ expiry, updates: [oldest] }: TypedState): number {
 function endedBefore(state: TypedState, recreated: TypedState, known: VectorClock): TypedState {
   const { expiresAt } = recreated.expiry;
   const setAt = Math.max(createdAt(recreated), state.expiry.setAt + 1);
-  // A key can't expire before it is created, so this `setAt` came from a hybrid clock that was ahead. The old state may be live.
+  // A key can't expire before it is created, so this `setAt` came from a hybrid clock that was ahead. The old
+  // state may still be live, so keep its fields.
   if (expiresAt !== undefined && expiresAt <= recreated.expiry.setAt && state.fields.some(exists)) {
     const later = Math.max(expiresAt, state.expiry.expiresAt ?? 0);
     return { ...state, expiry: { isFirst: false, setAt, expiresAt: later } };
@@ -260,7 +270,7 @@ function mergeInto(a: TypedState, b: TypedState, clocks: Clocks): TypedState {
   return isSame ? a : { fields, changedAt, expiry, updates };
 }
 
-/** Returns `a` if the two are equal. */
+/** Returns the expiry that wins a merge (see `StateExpiry`), or `a` if the two are equal. */
 function laterExpiry(a: StateExpiry, b: StateExpiry): StateExpiry {
   if (a.isFirst !== b.isFirst) return a.isFirst ? b : a;
   if (a.setAt !== b.setAt) return a.setAt < b.setAt === a.isFirst ? a : b;

@@ -1,4 +1,7 @@
-/** A removed member of a once-set must never come back. A value doesn't show those members, so an export needs the fields. */
+/**
+ * Exports the removed members of once-sets, which must never come back. A set's value doesn't include its
+ * removed members, so an export reads them from the CRDT fields.
+ */
 
 import { type Change, exists, type Fields, valuesOf } from '../crdt/fields.ts';
 import type { TwoPhaseSet } from '../crdt/two-phase-set.ts';

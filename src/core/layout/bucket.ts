@@ -15,7 +15,10 @@ export interface Bucket {
   /** Present if and only if the cluster has regions. See `regions.ts`. */
   readonly copies?: Readonly<Record<string, number>> | undefined;
   readonly leaderRegion?: string | undefined;
-  /** Present if and only if the cluster has regions. It is not a setting: see `region-classes.ts`. */
+  /**
+   * The bucket's owner class, which is present if and only if the cluster has regions. Kindred assigns it
+   * (`region-classes.ts`), and users can't configure it.
+   */
   readonly ownerClass?: number | undefined;
   readonly readLevel: ConsistencyLevel;
   readonly writeLevel: ConsistencyLevel;

@@ -4,7 +4,8 @@
  * factor. A bucket keeps that class through all phases of the change, unless the change is aborted, so its Merkle trees don't need
  * rebuilding between phases. Classes are stored and sent to peers, so this encoding must not change.
  *
- * In a cluster with regions, the number has no meaning, and each bucket names its class (`region-classes.ts`).
+ * In a cluster with regions, a class is an arbitrary number that is stored with each bucket
+ * (`region-classes.ts`).
  */
 
 import { assert } from '../assert.ts';
@@ -25,7 +26,10 @@ export function stableClassOf(bucket: Pick<Bucket, 'replication' | 'ownerClass'>
   return (bucket.ownerClass ?? bucket.replication) as OwnerClass;
 }
 
-/** Returns the class that status reports refer to: that of the default replication factor or, with regions, of the default bucket. */
+/**
+ * Returns the owner class that status reports describe. In a cluster without regions, this is the class of
+ * the default replication factor. In a cluster with regions, it is the class of the `default` bucket.
+ */
 export function defaultClassOf(replication: number, buckets: ReadonlyMap<string, Bucket>): OwnerClass {
   return stableClassOf({ replication, ownerClass: buckets.get('default')?.ownerClass });
 }

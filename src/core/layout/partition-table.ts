@@ -17,7 +17,7 @@ export class PartitionTable<Value> {
   set({ ownerClass, partition }: KeyPartition, value: Value): void {
     while (this.#rows.length <= ownerClass) this.#rows.push([]);
     const row = this.#rows[ownerClass] as (Value | undefined)[];
-    // V8 turns an array with a large gap into a hash table.
+    // Fill the gap first, because V8 turns an array with a large gap into a hash table.
     while (row.length <= partition) row.push(undefined);
     row[partition] = value;
   }

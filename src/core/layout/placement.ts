@@ -130,7 +130,10 @@ export class Placement {
   }
 }
 
-/** Like `assignReplicas`, but lists the replicas region by region. The leader region comes first, because the first replica leads. */
+/**
+ * Like `assignReplicas`, but lists the replicas region by region. The leader region comes first, because a
+ * partition's first replica is its preferred leader.
+ */
 function assignByRegion(
   members: readonly LayoutMember[],
   partitions: number,

@@ -1,6 +1,7 @@
 /**
- * Assigns owner classes in a cluster with regions, where the class is stored with each bucket. A bucket has the same class in both
- * arrangements of a change, and within one arrangement, all buckets of a class have the same replicas.
+ * Assigns owner classes in a cluster with regions, where the class is stored with each bucket. A bucket has
+ * the same class in both arrangements of a change. Within one arrangement, all buckets of a class have the
+ * same replicas.
  *
  * Paxos promises are stored per class, so a linearizable bucket never changes its class. A class number is never reused, because a
  * member may still hold the promises or the anti-entropy history of the old class.
@@ -10,15 +11,19 @@ import type { Bucket } from './bucket.ts';
 import { firstRegionClass } from './owner-class.ts';
 import { replicationText } from './regions.ts';
 
-/** Returns the highest class of the buckets, or `before` if that is higher. New classes are numbered from there. */
+/**
+ * Returns the highest class of the buckets, or `before` if that is higher. New classes get the numbers above
+ * this value.
+ */
 export function lastClassOf(buckets: readonly Bucket[], before: number = firstRegionClass - 1): number {
   return Math.max(before, ...buckets.map(({ ownerClass = 0 }) => ownerClass));
 }
 
 /**
- * Returns the class for a new bucket. `arrangements` holds the buckets of each arrangement that the bucket is added to. The bucket
- * joins an existing class only if that class has the bucket's copies in all of them. Linearizable buckets get classes of their own,
- * so that changing an ordinary bucket never affects them.
+ * Returns the class for a new bucket. `arrangements` holds the buckets of each arrangement that the bucket is
+ * added to. The bucket joins an existing class only if that class has the same copies as the bucket in every
+ * arrangement. Linearizable buckets get classes of their own, so that changing an ordinary bucket never
+ * affects them.
  */
 export function classForNewBucket(
   bucket: Bucket,
@@ -50,9 +55,11 @@ export type SplitClasses =
   | { readonly kind: 'inseparable'; readonly buckets: readonly string[] };
 
 /**
- * Splits each class whose buckets get different copies in `next`. One part keeps the number, and with it the class's Merkle trees:
- * the linearizable buckets, or else the unchanged buckets, or else the first part. Both lists must have the same buckets, each with
- * its current class.
+ * Splits each class whose buckets get different copies in `next`. Both lists must contain the same buckets,
+ * each with its current class.
+ *
+ * One part of a split class keeps the class's number and Merkle trees. The part with the linearizable buckets
+ * has priority, followed by the part whose copies don't change, and then the first part.
  */
 export function splitClasses(
   present: readonly Bucket[],

@@ -1,6 +1,7 @@
 /**
- * Regions. Either every member of an arrangement has a region, or none does. In an arrangement with regions, every bucket has
- * `copies` and `ownerClass`, and its `replication` is the sum of its copies.
+ * Types and functions for clusters with regions. Either every member of an arrangement has a region, or none
+ * does. In an arrangement with regions, every bucket has `copies` and `ownerClass`, and its `replication` is
+ * the sum of its copies.
  */
 
 import type { Bucket } from './bucket.ts';
@@ -9,10 +10,13 @@ import type { LayoutMember } from './layout.ts';
 /** The number of replicas in each region, sorted by region. A region without replicas has no entry. */
 export type RegionCopies = Readonly<Record<string, number>>;
 
-/** The bucket settings that determine the replicas of its keys and their order. */
+/** The bucket settings that determine which nodes replicate a key, and the order of those nodes. */
 export type Replication = Pick<Bucket, 'replication' | 'copies' | 'leaderRegion'>;
 
-/** Sorts the regions and drops those without replicas, so that equal copies serialize to equal text. */
+/**
+ * Builds a bucket's replication settings from its copies. Regions are sorted and empty ones are dropped, so
+ * that equal settings serialize identically.
+ */
 export function replicationOf(copies: RegionCopies): Pick<Bucket, 'replication' | 'copies'> {
   const entries = Object.entries(copies)
     .filter(([, count]) => count > 0)
@@ -23,14 +27,17 @@ export function replicationOf(copies: RegionCopies): Pick<Bucket, 'replication' 
   };
 }
 
-/** Returns the copies as the CLI accepts them, such as `eu=3,us=2`. */
+/** Formats the copies in the CLI's syntax, such as `eu=3,us=2`. */
 export function regionCopiesText(copies: RegionCopies): string {
   return Object.entries(copies)
     .map(([region, count]) => `${region}=${count}`)
     .join();
 }
 
-/** Returns a text without spaces that is equal for two buckets if and only if their keys have the same placement. */
+/**
+ * Serializes a bucket's replication settings as a string without spaces. Buckets with equal strings have the
+ * same placement.
+ */
 export function replicationText({ replication, copies, leaderRegion }: Replication): string {
   if (copies === undefined) return String(replication);
   return regionCopiesText(copies) + (leaderRegion === undefined ? '' : `@${leaderRegion}`);
@@ -55,11 +62,15 @@ export function undersizedRegion(
     .find((each) => each.members < each.copies);
 }
 
-/** Region names are the keys of `copies`. JavaScript would reorder keys that are numbers, and every object has a `constructor`. */
+/**
+ * Region names are used as property names in `copies`. A name must start with a letter, because JavaScript
+ * reorders numeric properties. The name `constructor` is excluded because every object inherits that
+ * property.
+ */
 export const regionNamePattern: RegExp = /^(?!constructor$)[a-z]([a-z0-9-]{0,61}[a-z0-9])?$/;
 export const regionNameRule = '1 to 63 of a-z, 0-9 and -, starting with a letter';
 
-/** The inverse of `regionCopiesText`. Returns `undefined` if the text has another form or repeats a region. */
+/** The inverse of `regionCopiesText`. Returns `undefined` if the text is malformed or repeats a region. */
 export function parseRegionCopies(text: string): RegionCopies | undefined {
   const parts = text.split(',').map((part) => /^\s*([^=\s]+)=(\d{1,4})\s*$/.exec(part));
   const copies = Object.fromEntries(parts.flatMap((part) => (part ? [[part[1], Number(part[2])]] : [])));
@@ -67,8 +78,9 @@ export function parseRegionCopies(text: string): RegionCopies | undefined {
 }
 
 /**
- * Returns the region of each partition's first replica, which leads the keys of a linearizable bucket. The default is the region with
- * the most copies, and the first by name in a tie. Placement depends on this rule, so it must never change.
+ * Returns the region of each partition's first replica, which leads the keys of a linearizable bucket. The
+ * default is the region with the most copies. In a tie, the name that sorts first wins. Placement depends on
+ * this rule, so it must never change.
  */
 export function leaderRegionOf({ copies = {}, leaderRegion }: Replication): string | undefined {
   return leaderRegion ?? Object.entries(copies).sort(([, a], [, b]) => b - a)[0]?.[0];

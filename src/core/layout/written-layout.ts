@@ -13,7 +13,10 @@ import { Placement } from './placement.ts';
 import { type RegionCopies, regionCopiesText, replicationOf, undersizedRegion } from './regions.ts';
 import type { Hash64 } from './token.ts';
 
-/** A replication factor or, in a cluster with regions, the copies in each region. */
+/**
+ * The number of replicas. This is a replication factor in a cluster without regions, and a count per region
+ * otherwise.
+ */
 type Copies = number | RegionCopies;
 
 /** The inputs that determine placement. */

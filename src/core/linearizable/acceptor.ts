@@ -43,7 +43,10 @@ export type OwnerCall =
   | { readonly kind: 'raise-floor'; readonly round: number; readonly floor: number };
 
 export type OwnerResponse =
-  /** The call's ballot is lower than `round`. The acceptor has either promised `round` or holds a record from that ballot. */
+  /**
+   * The call's ballot is lower than `round`. The acceptor has promised `round`, or it holds a record from
+   * that ballot.
+   */
   | { readonly kind: 'refused'; readonly round: number }
   /** The acceptor's record of this key is corrupt. The acceptor still votes in elections. */
   | { readonly kind: 'damaged'; readonly damage: number }

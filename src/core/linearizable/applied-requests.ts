@@ -79,7 +79,9 @@ export function isFull(requests: Uint8Array, max: number): boolean {
   return requests.length >= max * entryLength;
 }
 
-/** Returns the version number of the request that the next one will evict, if any. */
+/**
+ * Returns the version number of the request that will be evicted next, or `undefined` if the list isn't full.
+ */
 export function nextEvictedStamp(requests: Uint8Array, max: number): number | undefined {
   return isFull(requests, max) ? stampAt(requests, 0) : undefined;
 }
@@ -89,7 +91,7 @@ export function newestRequestStamp(requests: Uint8Array): number | undefined {
 }
 
 export function hasRequestAt(requests: Uint8Array, stamp: number): boolean {
-  // Search from both ends, because consecutive records differ only there.
+  // Search from both ends of the list, because the lists of consecutive records differ only at their ends.
   for (
     let low = 0, high = requests.length - entryLength;
     low <= high;

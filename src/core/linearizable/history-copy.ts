@@ -1,4 +1,7 @@
-/** Decides what one acceptor's request history (`request-history.ts`) proves about another acceptor's record of the same key. */
+/**
+ * Decides what can be copied from one acceptor's request history (`request-history.ts`) to another's. The
+ * source and the receiver may hold different records for the key.
+ */
 
 import { newestRequestStamp } from './applied-requests.ts';
 import type { LinearizableRecord } from './linearizable-record.ts';
@@ -6,15 +9,23 @@ import { type HistoryEntry, type HistoryGap, historyChange, isPastGaps, reaches 
 import { roundOf } from './stamp.ts';
 
 export interface HistoryOffer {
-  /** The versions that the source doesn't cover. */
+  /** The ranges of version numbers that the source's history doesn't cover. */
   readonly gaps: readonly HistoryGap[];
-  /** The requests that have left the receiver's record, but are still in the source's. */
+  /**
+   * The requests that were evicted from the receiver's record but are still listed in the source's record.
+   */
   readonly evicted: readonly HistoryEntry[];
-  /** Converts an entry of the source to one for the receiver. `keptAt` is set only if the receiver's record builds on it. */
+  /**
+   * Converts one of the source's history entries for use by the receiver. The result has `keptAt` only if the
+   * receiver's record is known to descend from the entry's write.
+   */
   readonly convert: (entry: HistoryEntry) => HistoryEntry;
 }
 
-/** `recorded` are the gaps that the source had while it held the record `source`. */
+/**
+ * Returns the history that the source can offer to the receiver. `recorded` lists the gaps that the source's
+ * history had while it held the record `source`.
+ */
 export function offerHistory(
   source: LinearizableRecord,
   recorded: readonly HistoryGap[],
@@ -32,7 +43,10 @@ export function offerHistory(
   return { gaps, evicted: evicted.map(convert), convert };
 }
 
-/** Returns the highest version number that a copy has to cover, or 0 if no gap can make a prompt retry fail. */
+/**
+ * Returns the highest version number for which history must be copied. Returns 0 if no gap could cause a
+ * retry to fail within the retry window.
+ */
 export function copyBound(gaps: readonly HistoryGap[], { forgotten }: LinearizableRecord): number {
   const isNeeded = gaps.some(({ after, upTo, isExpired }) => !isExpired && after < Math.min(upTo, forgotten));
   return isNeeded ? Math.min(forgotten, Math.max(...gaps.map(({ upTo }) => upTo))) : 0;

@@ -1,8 +1,9 @@
 /**
  * How a leader learns the state of a key, changes it, and commits it to a majority of the acceptors.
  *
- * The leader's steps are generators that yield requests to the acceptors and resume with the responses. They wait for nothing else,
- * so the code between two `yield`s runs without interruption. Both the server and the model (`test/model/consensus`) run them.
+ * The leader's steps are generators that yield requests to the acceptors and resume with the responses. They
+ * wait for nothing else, so the code between two `yield`s runs without interruption. Both the server and the
+ * model (`test/model/consensus`) run these generators.
  */
 
 import type { Leadership, LedKey } from './leadership.ts';
@@ -45,8 +46,9 @@ export interface ReportedCorruption {
 }
 
 /**
- * One step of a leader's work. The generator resumes with the acceptors' states as soon as `hasEnough` is true, or with `undefined`
- * if the call times out or the leader's term ends. The states include records only if the call requested them.
+ * One step of a leader's work. The generator resumes with the acceptors' states as soon as `hasEnough` is
+ * true. If the call times out or the leader's term ends, it resumes with `undefined`. The states include
+ * records only if the call requested them.
  */
 export type Asking<Result> = Generator<OwnersCall, Result, readonly ShownState[] | undefined>;
 

@@ -87,7 +87,8 @@ export function updateContent(
 ): UpdatedContent {
   const before = value && decodeContent(value);
   if (before?.kind === 'plain') return { kind: 'type-mismatch' };
-  // This is greater than the counter in any existing dot, because every earlier change increased the revision.
+  // The new counter is greater than the counter in any existing dot, because every earlier change increased
+  // the revision.
   const counter = revision + 1;
   const write = { dot: { ...linearizableWriter, counter }, writtenAt: counter, hasSeen: () => true };
   const start = before?.fields ?? [];

@@ -7,7 +7,7 @@ export type Condition =
   /** The key was never written, was deleted, or has expired. */
   | { readonly kind: 'absent' }
   | { readonly kind: 'present' }
-  /** The key is unchanged since this revision. With `hasValue`, it must also have a value. */
+  /** The key is unchanged since this revision. If `hasValue` is set, the key must also have a value. */
   | { readonly kind: 'revision'; readonly revision: number; readonly hasValue?: boolean }
   /** The key has a value that passes this test. */
   | { readonly kind: 'value'; readonly passes: (value: Uint8Array) => boolean };
@@ -57,7 +57,10 @@ export type RequestDecision =
   | { readonly kind: 'replayed'; readonly revision: number }
   /** The request is a read, its condition is false, or its change can't be applied. */
   | { readonly kind: 'unchanged' }
-  /** An earlier attempt may have been applied, but neither the record nor the request history can tell. */
+  /**
+   * An earlier attempt may have been applied, but neither the record nor the request history shows whether it
+   * was.
+   */
   | { readonly kind: 'forgotten' }
   | { readonly kind: 'id-reused' };
 
@@ -66,7 +69,7 @@ export interface RequestRules {
   readonly requestsMax: number;
   /** Called at most once, and never for a read or if the condition is false. */
   readonly nextStamp: () => number;
-  /** Looks up a request that `state` doesn't list in the request history. */
+  /** Searches the request history for a request that isn't listed in `state`. */
   readonly recall: (state: LinearizableRecord, request: KeyRequest) => RecalledRequest;
 }
 
@@ -104,9 +107,12 @@ export function decideRequest(
 }
 
 /**
- * Returns the revision to report for the request that was applied at version number `stamp`. This is normally `stamp` itself. A
- * request that changed only the expiration time didn't create a revision, so it reports the key's existing revision, unless the key
- * has been written again.
+ * Returns the revision to report for a retry of a request that was already applied. `stamp` is the version
+ * number of the original write, and is normally also its revision.
+ *
+ * A request that changed only the expiration time didn't create a revision. Its retry reports the key's
+ * current revision, which is lower than `stamp`. If the key has been written again since then, the retry
+ * reports `stamp`.
  */
 export function revisionUnder(stamp: number, { revision }: LinearizableRecord): number {
   return Math.min(stamp, revision);

@@ -29,7 +29,10 @@ export interface LeadershipOptions {
   readonly requestsMax: number;
 }
 
-/** How many version numbers are reserved for in-flight requests. The leader rejects new requests once only these remain. */
+/**
+ * How many version numbers are reserved for in-flight requests. The leader rejects new requests once the
+ * ballot has only this many left.
+ */
 const stampsReserved = 2 ** 20;
 const usualOptions: LeadershipOptions = { requestsMax };
 const none: readonly never[] = [];

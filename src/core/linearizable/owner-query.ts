@@ -12,7 +12,7 @@ export interface AskedKey extends KeyPartition {
 
 /** Like `OwnerCall`, but with encoded records. */
 export type OwnerQuery =
-  /** With `recalls`, the acceptor also looks up that request ID in its history. */
+  /** If `recalls` is set, the acceptor also looks up that request ID in its history. */
   | {
       readonly kind: 'show';
       readonly round: number;
@@ -67,7 +67,7 @@ export type AskedResponse =
   /** The acceptor may have executed the request, unless `isSent` is false. */
   | { readonly kind: 'unanswered'; readonly isSent: boolean };
 
-/** This node's own store. All methods throw EngineError. */
+/** This node's own store. Its methods throw EngineError if the storage engine fails. */
 export interface OwnRecords {
   promise(place: KeyPartition, query: PromiseQuery): Queued<OwnerReply>;
   response(key: AskedKey, query: OwnerQuery): Queued<OwnerReply>;

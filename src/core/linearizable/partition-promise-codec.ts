@@ -19,7 +19,7 @@ export function encodePromise({ round, leader, floor }: PartitionPromise): Uint8
   return writer.bytes;
 }
 
-/** Throws MalformedError. */
+/** Throws MalformedError if the encoding is invalid. */
 export function decodePromise(bytes: Uint8Array): PartitionPromise {
   const reader = new ByteReader(bytes);
   const found = reader.u8();

@@ -18,7 +18,10 @@ export interface OwnHistory {
 const queriesMax = 2;
 const unseen: RecalledRequest = { kind: 'unseen' };
 
-/** Looks up a request that `state` doesn't list. `others` are the acceptors' responses about the same request. */
+/**
+ * Searches the request histories for a request that isn't listed in `state`. `others` holds any lookup
+ * results that the acceptors have returned for this request.
+ */
 export function recall(
   { round, options }: Leadership,
   state: LinearizableRecord,
@@ -26,9 +29,11 @@ export function recall(
   own: OwnHistory,
   others: readonly ShownHistory[] = [],
 ): RecalledRequest {
-  // A revision condition needs no history, because it is false after any newer write.
+  // A request with a revision condition needs no history lookup, because any newer write makes the condition
+  // false.
   if (mark === undefined || state.forgotten === 0 || condition?.kind === 'revision') return unseen;
-  // A gap must not fail a first attempt. The attempt is still looked up, because its own retry may have overtaken it.
+  // A gap in the history must not cause a first attempt to fail. The local history is still checked, because
+  // a retry may have overtaken the first attempt.
   if (!isRetry && !own.has(mark.id)) return unseen;
   return recallRequest(state, mark, [own.show(mark.id), ...others], { round, ...options });
 }
@@ -43,7 +48,8 @@ export function* fetchHistories(
   const { mark } = request;
   const rules = { round: lead.round, ...lead.options };
   let others: readonly ShownHistory[] | undefined = [];
-  // On a busy key, the first responses can be too old by the time they arrive, because the leader has only just caught up.
+  // A second query may be needed if the leader has only just caught up. On a busy key, the first responses
+  // can be outdated by the time they arrive.
   for (let queries = 0; mark !== undefined && queries < queriesMax; queries++) {
     const state = key.latest as LinearizableRecord;
     if (findRequest(state.requests, mark).kind !== 'unseen') break;
@@ -58,9 +64,12 @@ export function* fetchHistories(
 }
 
 /**
- * Returns false if a write on top of `state` must wait for a commit, because it would evict a request from a ballot that has
- * committed nothing for this key. A later leader could discard that whole ballot in favor of writes with lower version numbers. An
- * acceptor's history would then appear to cover those writes without ever having seen them.
+ * Returns true if a write on top of `state` may proceed. Returns false if the write must first wait for a
+ * commit.
+ *
+ * A write must not evict a request whose ballot hasn't committed anything for this key. A later leader could
+ * discard that whole ballot in favor of writes with lower version numbers. An acceptor's history would then
+ * appear to cover those writes, although the acceptor never saw them.
  */
 export function mayEvict(key: LedKey, state: LinearizableRecord, requestsMax: number): boolean {
   const evicted = nextEvictedStamp(state.requests, requestsMax);

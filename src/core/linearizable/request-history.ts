@@ -1,9 +1,11 @@
 /**
  * Recognizes a retry whose request has been evicted from the key's record (`applied-requests.ts`).
  *
- * Each acceptor keeps a history of the requests that it saw leave the record. An acceptor that skips many versions of a key, for
- * example while it is down, records a gap instead. A request is new only if no history contains it and every version of the key is
- * covered by some acceptor's history.
+ * Each acceptor keeps a history of the requests that were evicted from its record. If an acceptor misses many
+ * versions of a key, for example while it is down, it records a gap instead. A request counts as new only if
+ * both of these conditions hold:
+ * - No history contains the request.
+ * - Every version of the key is covered by at least one acceptor's history.
  */
 
 import {
@@ -20,14 +22,18 @@ import type { LinearizableRecord } from './linearizable-record.ts';
 import { roundOf } from './stamp.ts';
 
 /**
- * A retry is never applied twice within this time after the first attempt. Some limit is unavoidable, because a retry doesn't state
- * its age: if gaps never expired, one gap would block all future retries on its key. Acceptors measure it in running time.
+ * A request is never applied twice within this time after its first attempt. Acceptors measure the window in
+ * running time. The window must be finite, because a retry doesn't state its age. If gaps never expired, one
+ * gap would block all future retries on its key.
  */
 export const retryWindowMs = 600_000;
 
 /**
- * A break in an acceptor's history. The history may lack the requests with version numbers in the range (`after`, `upTo`], which
- * can be empty. In addition, any request up to `upTo` that it does contain may have been discarded before it was committed.
+ * A gap in an acceptor's history. A gap has two consequences:
+ * - The history may lack requests with version numbers in the range (`after`, `upTo`]. This range can be
+ *   empty.
+ * - Entries with version numbers up to `upTo` are unreliable, because their writes may have been discarded
+ *   before they were committed.
  */
 export interface HistoryGap {
   readonly after: number;
@@ -37,7 +43,10 @@ export interface HistoryGap {
 }
 
 export interface HistoryEntry extends AppliedRequest {
-  /** For a copied entry, the version number of a later request that is known to build on it. Earlier gaps cast no doubt on it. */
+  /**
+   * Set only for a copied entry. This is the version number of a later request that is known to descend from
+   * this entry's write. Gaps that end before that version number don't make the entry unreliable.
+   */
   readonly keptAt?: number | undefined;
 }
 
@@ -47,10 +56,13 @@ export interface HistoryLookup {
   readonly gaps: readonly HistoryGap[];
 }
 
-/** A lookup, and the record that the acceptor held at the same moment. */
+/** The result of a history lookup, and the record that the acceptor held at the time of the lookup. */
 export interface ShownHistory {
   readonly record: LinearizableRecord | undefined;
-  /** Undefined if the acceptor runs a release before 0.4.0. It then counts as having no gaps, so that retries keep working. */
+  /**
+   * Undefined if the acceptor runs a release before 0.4.0. Such an acceptor counts as having no gaps, so that
+   * retries keep working.
+   */
   readonly history?: HistoryLookup | undefined;
 }
 
@@ -61,11 +73,14 @@ export interface HistoryChange {
 
 export type RecalledRequest =
   | SeenRequest
-  /** The request was not applied within the retry window, but the histories have an older gap in common. */
+  /**
+   * The request was not applied within the retry window. It may have been applied earlier, because all the
+   * histories share an expired gap.
+   */
   | { readonly kind: 'unseen-recently' }
   | { readonly kind: 'unknown' };
 
-/** Stands for a history that can't be read. */
+/** The lookup result for a history that can't be read. Its gap covers every version. */
 export const unreadableHistory: HistoryLookup = {
   found: undefined,
   gaps: [gapOf(0, Number.MAX_SAFE_INTEGER)],
@@ -79,7 +94,8 @@ export function historyChange(
 ): HistoryChange {
   if (before === 'damaged') return { evicted: [], gap: after && gapOf(0, after.stamp) };
   if (before === undefined) {
-    // Only a full list can have evicted anything. In any other list, `forgotten` is just the partition's revision floor.
+    // Requests can have been evicted only if the list is full. Otherwise, `forgotten` is just the partition's
+    // revision floor.
     const hasGap = after !== undefined && isFull(after.requests, requestsMax);
     return { evicted: [], gap: hasGap ? gapOf(0, after.forgotten) : undefined };
   }
@@ -87,9 +103,13 @@ export function historyChange(
   const newest = newestRequestStamp(before.requests) ?? before.forgotten;
   // `forgotten` moves backward if a new leader discards uncommitted writes.
   if (!reaches(before, after.forgotten) && !reaches(after, before.forgotten)) {
-    // Start the gap as late as possible, or the gaps of a rolling restart would overlap. The writes of one ballot form a single
-    // chain, so the old record lacks none of them. Between two ballots, it may lack writes that a later leader has adopted.
-    // That can't happen before a ballot from which either record has evicted a request (see `mayEvict`).
+    // Start the gap as late as possible. Otherwise, a rolling restart would leave the acceptors with
+    // overlapping gaps.
+    //
+    // The writes of one ballot form a single chain, so the old record can't have skipped a write within a
+    // ballot. Between two ballots, it may have skipped writes that a later leader adopted. However, if either
+    // record has evicted a request from some ballot, no write before that ballot was skipped (see
+    // `mayEvict`).
     const rounds = [roundOf(before.forgotten), roundOf(after.forgotten)];
     const listed = requestsUpTo(before.requests, after.forgotten);
     const evicted = listed.slice(0, listed.findLastIndex(({ stamp }) => rounds.includes(roundOf(stamp))) + 1);
@@ -100,7 +120,10 @@ export function historyChange(
   return { evicted: requestsUpTo(before.requests, after.forgotten), gap };
 }
 
-/** Determines whether a request that is missing from `state` is among the writes that led to `state`. */
+/**
+ * Uses the acceptors' histories to determine whether a request is one of the writes that led to `state`. The
+ * request must not be listed in `state` itself.
+ */
 export function recallRequest(
   state: LinearizableRecord,
   mark: RequestFingerprint,
@@ -110,7 +133,8 @@ export function recallRequest(
   let uncovered = [gapOf(0, state.forgotten)];
   let isInDoubt = false;
   for (const { record, history } of shown) {
-    // The acceptor may be behind, so add what it would record on receiving `state`.
+    // The acceptor may be behind. Add the entries and the gap that it would record if it received `state`
+    // now.
     const { evicted, gap } = historyChange(record, state, requestsMax);
     const recorded = history?.gaps ?? [];
     const gaps = gap === undefined ? recorded : [...recorded, gap];
@@ -130,12 +154,15 @@ export function recallRequest(
   return { kind: uncovered.length > 0 ? 'unseen-recently' : 'unseen' };
 }
 
-/** Returns true if the histories of more acceptors could add nothing to this result. */
+/** Returns true if querying more acceptors could not change this result. */
 export function isConclusive({ kind }: RecalledRequest): boolean {
   return kind !== 'unknown' && kind !== 'unseen-recently';
 }
 
-/** Returns true if the request can't have been discarded in any of the gaps. */
+/**
+ * Returns true if the entry's write is known to have survived past the end of every gap, so it can't have
+ * been discarded during one.
+ */
 export function isPastGaps(
   { stamp, keptAt = stamp }: Omit<HistoryEntry, 'id'>,
   gaps: readonly HistoryGap[],
@@ -143,7 +170,7 @@ export function isPastGaps(
   return gaps.every(({ upTo }) => upTo < keptAt);
 }
 
-/** Returns true if the record provably builds on the request with this version number. */
+/** Returns true if the record is known to descend from the request with this version number. */
 export function reaches({ requests, forgotten }: LinearizableRecord, stamp: number): boolean {
   return stamp === forgotten || hasRequestAt(requests, stamp);
 }

@@ -27,7 +27,10 @@ const ballotMargin = 1_024;
 const boundMax = Math.floor(roundMax * 0.875);
 const clockBoundMax = Math.floor(roundMax * 0.75);
 
-/** Returns a revision below all those that leaders can issue while the cluster map has this `roundsFrom`. */
+/**
+ * Returns a lower bound for new revisions. While the cluster map has this `roundsFrom`, leaders issue only
+ * higher revisions.
+ */
 export function revisionFloor(roundsFrom: number | undefined): number {
   return roundsFrom ? stampOf(roundsFrom + 1, 0) : 0;
 }
@@ -47,7 +50,7 @@ export function ballotBound(revision: number, nowMicros: number): number {
 }
 
 /**
- * After a restore, new revisions are guaranteed to exceed the restored ones only if those are at most this value. Higher revisions
- * can still be restored, but without that guarantee.
+ * The highest restored revision that new revisions are guaranteed to exceed. Higher revisions can still be
+ * restored, but without that guarantee.
  */
 export const restorableRevisionMax: number = revisionFloor(boundMax) - 1;

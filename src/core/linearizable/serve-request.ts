@@ -57,7 +57,7 @@ export function* serveRequest(
     recall: (record, asked) => {
       // The local history is read again, because another attempt may have been applied and evicted while this one waited.
       if (asked === request) return recall(lead, record, asked, history, others);
-      // A waiting request stays out of the batch if it has to query the other acceptors.
+      // Leave a waiting request out of the batch if its lookup would need the other acceptors' histories.
       const recalled = recall(lead, record, asked, history);
       return isConclusive(recalled) ? recalled : { kind: 'unknown' };
     },
@@ -122,7 +122,10 @@ type Turn =
 
 const own: Turn = { kind: 'own' };
 
-/** Waits for the in-flight write, if there is one and the next batch has room. */
+/**
+ * Waits for the key's in-flight write, so that the request can join the next batch. Returns immediately if no
+ * write is in flight or the batch is full.
+ */
 function* waitForTurn(lead: Leadership, key: LedKey, request: KeyRequest): Asking<Turn> {
   if (key.writing === undefined || key.waiting.length + 1 >= lead.options.requestsMax) return own;
   const waiting: WaitingRequest = { request, made: undefined };

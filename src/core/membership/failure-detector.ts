@@ -305,8 +305,9 @@ export class FailureDetector {
     if (nowMs < this.#checkFromMs) return;
     for (const prober of peer.suspicion.takeSilentProbers(nowMs)) {
       this.#probed.unanswered++;
-      // A missing response from a prober that is up suggests a problem on this node. If the prober is down, no response is
-      // expected. The probe of a remote peer crosses regions, so its silence says nothing about this node either.
+      // A missing response from a prober that is up suggests a problem on this node. If the prober is down,
+      // no response is expected. A probe of a peer in another region depends on the link between the regions,
+      // so its timeout doesn't indicate a local problem either.
       if (this.state(prober) === 'up' && !this.#regions.isRemote(node)) this.#health.badSign(nowMs);
     }
     const context: CheckContext = {
@@ -397,8 +398,8 @@ export class FailureDetector {
   }
 
   /**
-   * Publishes a new verdict if the peer refuted the previous one but still isn't responding. Does so at most once per
-   * `suspicionMs`.
+   * Publishes a new verdict if the peer refuted the previous one but still isn't responding. A verdict is
+   * renewed at most once per `suspicionMs`.
    */
   #renewVerdict(node: string, peer: Watched, nowMs: number): void {
     if (peer.suspicion.state === 'up' || nowMs - peer.accusedMs < this.#options.suspicionMs) return;
@@ -420,7 +421,8 @@ export class FailureDetector {
       if (suspicion.rejects) continue;
       verdicts.push({ node, state, incarnation: accusedIncarnation });
     }
-    // A cut makes all remote peers fail at once. Their verdicts must not displace those about local peers.
+    // A network partition between regions makes all remote peers fail at once. Verdicts about those peers
+    // must not crowd out verdicts about local peers.
     const rank = ({ node }: Verdict): number => Number(this.#regions.isRemote(node));
     return verdicts.sort((a, b) => rank(a) - rank(b)).slice(0, verdictsMax);
   }

@@ -1,6 +1,7 @@
 /**
- * Selects the partners for a gossip round, like Cassandra's Gossiper. A round always includes a live node. It sometimes includes a
- * failed node, so that both sides of a healed network partition reconnect, and sometimes a seed, so that isolated groups merge.
+ * Selects the partners for a gossip round, like Cassandra's Gossiper. A round always includes a live node. It
+ * sometimes includes a failed node, so that both sides of a healed network partition reconnect. It also
+ * sometimes includes a seed, so that isolated groups merge.
  */
 
 /** The inputs to `choosePartners`. `pick` returns a uniform random number in [0, 1), and is called once per random choice. */

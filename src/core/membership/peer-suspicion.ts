@@ -32,7 +32,10 @@ export interface SuspicionOptions {
   readonly samplesMax: number;
   /** The timeout for an indirect probe. */
   readonly probeTimeoutMs: number;
-  /** How long a peer stays suspect before it is declared failed, if indirect probes reach it but this node can't. */
+  /**
+   * If indirect probes reach a peer but this node can't, the peer stays suspect for this long before it is
+   * declared failed.
+   */
   readonly suspicionMs: number;
 }
 
@@ -51,7 +54,10 @@ export interface FoundState {
 export interface CheckContext {
   /** The factor by which the acceptable pause and the probe timeout are extended. At least 1. */
   readonly timeoutFactor: number;
-  /** The round trip to the peer's region, which is added to the probe timeout. 0 or absent for a peer in this node's region. */
+  /**
+   * The round-trip time to the peer's region, which is added to the probe timeout. It is 0 or absent for a
+   * peer in the local region.
+   */
   readonly roundTripMs?: number;
   /** Returns the nodes to ask for an indirect probe, in order of preference. Called when a probe starts. */
   readonly probers: () => readonly string[];

@@ -1,7 +1,7 @@
 /**
- * Uses handshakes to tell whether two connections come from the same process of a node, and if not, which process started first.
- * After a power or network failure, old connections look alive for a few seconds, so frames from a dead process may arrive after
- * frames from the restarted one.
+ * Uses handshakes to tell whether two connections come from the same process of a node. If they don't, the
+ * handshakes also show which process started first. After a power or network failure, old connections look
+ * alive for a few seconds, so frames from a dead process may arrive after frames from the restarted one.
  */
 
 export interface StoreProcess {

@@ -18,7 +18,10 @@ export function isLost(
   return lost.includes(replicaId) || lost.includes(formerReplicaId);
 }
 
-/** Returns the reason that a node must stop using its store after the cluster map changes from `before` to `map`, if any. */
+/**
+ * Checks whether a node must stop using its store after the cluster map changes from `before` to `map`.
+ * Returns the reason, or `undefined` if there is none.
+ */
 export function exclusionBy(
   map: ClusterMap,
   before: ClusterMap,

@@ -1,17 +1,25 @@
 /**
- * Selects the peers that a node monitors directly. In a large cluster, these are its nearest neighbors in both directions on a ring
- * of hashed node IDs. Monitoring is therefore symmetric, neighbors share most of their peers (which serve as indirect probers), and
- * a node that joins or leaves affects only the nodes near it.
+ * Selects the peers that a node monitors directly. In a large cluster, these are its nearest neighbors in
+ * both directions on a ring of hashed node IDs. Monitoring is therefore symmetric. Neighbors share most of
+ * their peers, which can serve as indirect probers. A node that joins or leaves affects only the nodes near
+ * it.
  *
  * With regions, each region has its own ring, and a node also monitors a few nodes in every other region.
  */
 
 import type { RegionOfNode } from './peer-regions.ts';
 
-/** How many nodes a node monitors in another region. Nodes in the smaller of two regions monitor more, to keep the symmetry. */
+/**
+ * The number of peers that a node monitors in each other region. If two regions differ in size, nodes in the
+ * smaller one monitor more peers, so that monitoring stays symmetric.
+ */
 const remoteWatched = 4;
 
-/** Returns the peers to monitor, sorted: `watchedMax` of them, or all of them if there are at most 2 * `watchedMax` members. */
+/**
+ * Returns the sorted list of peers to monitor. In a cluster of at most 2 * `watchedMax` members, a node
+ * monitors every peer. In a larger cluster, it monitors `watchedMax` neighbors. With regions, a larger
+ * cluster applies this rule within each region, and adds a few remote peers.
+ */
 export function watchedSubset(
   self: string,
   members: readonly string[],

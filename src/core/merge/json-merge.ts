@@ -66,13 +66,17 @@ function fieldsOf(objects: readonly JsonSide[], path: string): Member[] {
   }));
 }
 
-/** An item appears as often as in the array that repeats it most, so a merge never shortens an array such as `[0, 0]`. */
+/**
+ * Returns the union of the arrays' items. A repeated item keeps the highest count that it has in any one
+ * array, so a merge never shortens an array such as `[0, 0]`.
+ */
 function itemsOf(arrays: readonly JsonSide[], path: string): Member[] {
   const union = new Map<string, Member>();
   for (const { number, json } of arrays) {
     const counts = new Map<string, number>();
     for (const item of json.kind === 'array' ? json.items : []) {
-      // A single array needs no comparisons, which would be repeated at every level of nesting.
+      // With only one array, there is nothing to compare. Skip `identityOf`, which would otherwise run again
+      // at every level of nesting.
       const identity = arrays.length === 1 ? '' : identityOf(item);
       const count = (counts.get(identity) ?? 0) + 1;
       counts.set(identity, count);

@@ -7,7 +7,7 @@ export type Json =
 
 export type ParsedJson =
   | { readonly kind: 'parsed'; readonly json: Json }
-  /** An `unsupported` text is valid JSON that repeats a name in an object or is nested too deeply. */
+  /** `unsupported` means that the JSON is valid, but has a duplicate field name or is nested too deeply. */
   | { readonly kind: 'invalid' | 'unsupported'; readonly problem: string };
 
 const depthMax = 64;
@@ -19,7 +19,7 @@ export function parseJson(text: string): ParsedJson {
   } catch (error) {
     return { kind: 'invalid', problem: (error as SyntaxError).message };
   }
-  // The text is valid, so the tokens can leave out commas and colons.
+  // The text is known to be valid JSON, so the tokenizer can skip commas and colons.
   const tokens = text.matchAll(tokenPattern);
   const next = (): string => tokens.next().value?.[0] as string;
   let problem: string | undefined;
@@ -49,7 +49,10 @@ export function compactJson(json: Json): string {
   return `{${[...json.fields].map(([name, field]) => `${JSON.stringify(name)}:${compactJson(field)}`)}}`;
 }
 
-/** Returns the same text for values that differ only in the order of fields, in string escapes, or as `1.0` differs from `1`. */
+/**
+ * Returns a canonical string for comparing values. It ignores field order, string escapes and trailing
+ * decimal zeros, so `1.0` equals `1`.
+ */
 export function identityOf(json: Json): string {
   if (json.kind === 'array') return `[${json.items.map(identityOf)}]`;
   if (json.kind === 'object') {

@@ -10,14 +10,20 @@ import {
   type NumberedText,
 } from './text-merge.ts';
 
-/** A sibling whose value is text. The functions in this file take one or more, from oldest to newest. */
+/**
+ * A sibling whose value is text. The functions in this file take one or more siblings, ordered from oldest to
+ * newest.
+ */
 export interface TextSibling extends NumberedText {
   readonly contentType: string;
 }
 
 const jsonType = /[/+]json\s*(;|$)/i;
 
-/** Merges JSON by field, and other text by line. If the siblings don't all allow the same method, the whole value conflicts. */
+/**
+ * Merges JSON by field, and other text by line. If any sibling is meant to be JSON, all siblings must be
+ * mergeable as JSON. If they aren't, the whole value is marked as a conflict.
+ */
 export function draftMerge(siblings: readonly TextSibling[]): MergeDraft {
   if (!siblings.some(isMeantAsJson))
     return { text: mergeLines(siblings.map(({ text }) => text)), conflicts: [] };
@@ -33,12 +39,15 @@ export function isJson({ text, contentType }: TextSibling): boolean {
   return (looksLikeJson || jsonType.test(contentType)) && parseJson(text).kind !== 'invalid';
 }
 
-/** Includes a document that has a JSON content type but doesn't parse, for example because of a `NaN` or a byte order mark. */
+/**
+ * Like `isJson`, but also accepts a document that has a JSON content type and fails to parse, for example
+ * because of a `NaN` or a byte order mark.
+ */
 export function isMeantAsJson(sibling: TextSibling): boolean {
   return (jsonType.test(sibling.contentType) && /^\s*[[{]/.test(sibling.text)) || isJson(sibling);
 }
 
-/** Returns why an edited draft can't be stored, if there is a reason. */
+/** Returns an error message if the edited draft can't be stored. */
 export function mergeProblem(text: string, siblings: readonly TextSibling[]): string | undefined {
   const originals = siblings.map((sibling) => sibling.text);
   if (hasConflictMarkers(text, originals))
@@ -58,7 +67,7 @@ export function textToStore(text: string, siblings: readonly TextSibling[]): str
   return parsed.kind === 'parsed' ? compactJson(parsed.json) : text;
 }
 
-/** Returns the fields, array items or lines of a sibling that the result lacks. */
+/** Returns the sibling's fields, array items or lines that are missing from the result. */
 export function lossesOf(sibling: string, result: string): string[] {
   const [before, after] = [parseJson(sibling), parseJson(result)];
   if (before.kind === 'parsed' && after.kind === 'parsed') return jsonLosses(before.json, after.json, '');
@@ -71,7 +80,7 @@ interface Attributes {
   readonly metadata: Readonly<Record<string, string>>;
 }
 
-/** Returns the content type and metadata of a sibling that the result lacks. */
+/** Lists the sibling's attributes (content type and metadata) that the result doesn't preserve. */
 export function lostAttributes({ contentType, metadata }: Attributes, result: Attributes): string[] {
   return [
     ...(contentType === '' || contentType === result.contentType ? [] : [`content type ${contentType}`]),

@@ -34,7 +34,10 @@ export function unionOfLines(texts: readonly string[]): string {
   return `${[...lines].join('\n')}${lines.size === 0 ? '' : end}`;
 }
 
-/** Unlike {@link unionOfLines}, this keeps a line as often as the text that repeats it most, and recognizes CRLF line breaks. */
+/**
+ * Like {@link unionOfLines}, but recognizes CRLF line breaks and preserves repeated lines. Each line keeps
+ * the highest count that it has in any one text.
+ */
 export function mergeLines(texts: readonly string[]): string {
   let lines: string[] = [];
   for (const text of texts) {
@@ -56,7 +59,7 @@ export function conflictOf(path: string, choices: readonly NumberedText[]): Conf
   return { name, marked: withMarkers(choices, () => name), choices };
 }
 
-/** Builds a document that has every sibling in full. */
+/** Builds a document that contains the full text of every sibling, separated by conflict markers. */
 export function conflictDocument(texts: readonly string[], names: readonly string[]): string {
   const choices = texts.map((text, index) => ({ number: index + 1, text }));
   return withMarkers(choices, (index) => names[index] ?? '');

@@ -4,8 +4,9 @@ import { quorumOf } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
 /**
- * Returns skipped members that form a majority of one region's `replicas`, if there are any. They may hold the only copies of a write
- * at a quorum level, so a barrier that skips them would promise nothing.
+ * Checks whether the members in `without` include a majority of the `replicas` in any one region, and returns
+ * that majority. Those members may hold the only copies of a quorum write, so a barrier that skipped them
+ * would guarantee nothing.
  */
 export function skippedMajority(
   replicas: readonly NodeId[],

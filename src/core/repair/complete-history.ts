@@ -11,8 +11,9 @@
  *   records   A second exchange with each peer starts after the hints step and succeeds. It fetches writes that hints
  *             delivered to a single replica, or that one replica sent to another before losing its disk.
  *
- * The cycle then repeats. The state is in memory, and is valid only for one cluster map and only while the store loses no data. A
- * restart, a corrupt record or a new map resets it. All times are in running time (this store's total uptime).
+ * The cycle then repeats. The state is kept in memory. It is valid only while the cluster map stays the same
+ * and the store loses no data. A restart, a corrupt record or a new map resets it. All times are in running
+ * time (this store's total uptime).
  */
 
 import { lastEpoch } from '../causality/closed-epochs.ts';

@@ -2,9 +2,14 @@
  * Descends the Merkle trees of two replicas to find the leaves that differ (Merkle 1979; Dynamo, DeCandia et al., SOSP 2007,
  * section 4.7). The caller does the I/O: it supplies the hashes from both sides and learns which to fetch next.
  *
- * Invariants (test/property/exchange.test.ts): the walk reports exactly the differing leaves, once each, in ascending order unless
- * the peer is distant. Equal trees cost one request. A request has at most `parentsMax` parents, and memory is bounded by the number of partitions, not
- * keys. The walk is depth first, so repairs start before it ends.
+ * Invariants (test/property/exchange.test.ts):
+ * - The walk reports exactly the differing leaves, once each.
+ * - Leaves are reported in ascending order, except in a `DistantWalk`.
+ * - Equal trees cost one request.
+ * - A request has at most `parentsMax` parents.
+ * - Memory is bounded by the number of partitions, not keys.
+ *
+ * The walk is depth first, so repairs start before it ends.
  */
 
 import { assert } from '../assert.ts';
@@ -33,13 +38,17 @@ export type ExchangeStep =
 /** The maximum number of parent nodes per request. Each has up to 64 children, so a response is at most 32 KiB. */
 export const parentsMax = 64;
 
-/** How to walk the trees of a distant peer. */
+/** Options for an exchange with a peer over a high-latency link. */
 export interface DistantWalk {
-  /** Replaces `parentsMax`, because round trips cost more than large responses. */
+  /**
+   * The maximum number of partitions whose leaf hashes are fetched in one request. A distant peer has its own
+   * limit, because an extra round trip costs more than a larger response.
+   */
   readonly parentsMax: number;
   /**
-   * Returns a random number in [0, 1). Partitions are visited in random order. After an outage, many exchanges start at once, and in
-   * ascending order all of them would transfer the same keys at the same time.
+   * Returns a random number in [0, 1), which is used to visit the partitions in random order. Many exchanges
+   * start at once after an outage. If they all used ascending order, they would transfer the same keys at the
+   * same time.
    */
   readonly random: () => number;
 }
@@ -170,9 +179,15 @@ export class Exchange {
 }
 
 /**
- * Returns `later`, except that hashes are taken from `earlier` where those equal `theirs`. Both are this node's hashes from after the
- * exchange began, so a match with either proves that the nodes hold what they held at the start. Across a long link, the peer's
- * hashes lack this node's latest writes, and `earlier` lacks the peer's, so checking both hides most writes that are in flight.
+ * Combines two readings of this node's hashes for comparison with the peer's hashes, `theirs`. At each
+ * position, the result has the hash from `earlier` if that hash matches the peer's. Otherwise, it has the
+ * hash from `later`.
+ *
+ * Both readings were taken after the exchange began. A match with either one therefore proves that each node
+ * has the data that the other had at the start.
+ *
+ * On a high-latency link, `theirs` lacks this node's latest writes, and `earlier` lacks the peer's latest
+ * writes. Checking both readings keeps most in-flight writes from showing up as differences.
  */
 export function closestHashes(earlier: Uint8Array, later: Uint8Array, theirs: Uint8Array): Uint8Array {
   if (earlier.length !== later.length || later.length !== theirs.length) return later;

@@ -16,9 +16,10 @@ export function isLeaving({ present, change }: ChangingMap, self: NodeId): boole
 }
 
 /**
- * Returns the lost members whose hints must be redirected to other nodes. In the cleanup phase, only a node that is leaving the
- * cluster redirects these hints. The other nodes keep them, because they count as copies of acknowledged writes. A lost member that
- * is still a replica will be replaced later, and its replacement will need them.
+ * Returns the lost members whose hints must be redirected to other nodes. In the cleanup phase, only a node
+ * that is leaving the cluster redirects these hints. The other nodes keep the hints, which count as copies of
+ * acknowledged writes. A lost member that is still a replica will be replaced later, and its replacement will
+ * need the hints.
  */
 export function lostTargets(map: ChangingMap, self: NodeId): readonly NodeId[] {
   if (map.change?.step === 'tidy' && !isLeaving(map, self)) return [];
@@ -67,7 +68,10 @@ export function isResident(
   return owners !== undefined && (owners.homes.some(isNear) || owners.learners.some(isNear));
 }
 
-/** Hints for other regions may use this fraction of each limit, so that a long cut leaves room for local hints. */
+/**
+ * Hints for other regions may use this fraction of each limit, so that a long outage between regions leaves
+ * room for local hints.
+ */
 export const remoteShare = 0.5;
 
 /** Durable watermarks of the store that receives a hint. */

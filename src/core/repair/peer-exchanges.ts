@@ -1,6 +1,7 @@
 /**
- * Tracks the successful exchanges with one other replica, for tombstone collection. An exchange proves that everything this node
- * had when the exchange started was durable on the peer when it ended. An exchange then goes through these stages:
+ * Tracks the successful exchanges with one other replica, for tombstone collection. An exchange covers
+ * everything that this node held when the exchange started. It proves that this data was durable on the peer
+ * when the exchange ended. An exchange then goes through these stages:
  *
  *   ended      Records that arrived before the exchange started are confirmed.
  *   mature     One grace period later, all messages and valid hints that predate the exchange's end have arrived or expired.
@@ -47,7 +48,7 @@ export interface ReliedExchange extends MaturingExchange {
   readonly reliedAtMs: number;
 }
 
-/** The retained exchanges with one peer for one replication factor. This structure is persisted. */
+/** The retained exchanges with one peer for one owner class. This structure is persisted. */
 export interface PeerExchanges {
   /** Oldest first. */
   readonly maturing: readonly MaturingExchange[];
@@ -63,8 +64,8 @@ export const noExchanges: PeerExchanges = { maturing: [], relied: [] };
 /** The minimum spacing of retained exchanges, as a fraction of the grace period. */
 const spacingPart = 1 / 16;
 /**
- * How long after an exchange reaches the "relied on" stage its confirmed records become deletable, as a fraction of the grace
- * period.
+ * The delay between the "relied on" and "settled" stages of an exchange, as a fraction of the grace period.
+ * The confirmed records become deletable after this delay.
  */
 const settlePart = 1 / 8;
 /** The maximum length of the `maturing` and `relied` lists. Given the minimum spacing, this covers more than 1.5 grace periods. */
@@ -106,8 +107,8 @@ export function matureExchange(
   nowMs: number,
   graceMs: number,
 ): MaturingExchange | undefined {
-  // The watermark may have been recorded late, so also wait until it is half a grace period old. This gives hints that were stored
-  // just before the watermark time to arrive.
+  // The watermark may have been recorded late, so also wait until it is half a grace period old. Hints that
+  // were stored just before the watermark then have time to arrive.
   return kept.maturing.findLast(
     (each) =>
       each.ownMark > 0 && nowMs >= each.endedAtMs + graceMs && nowMs >= each.ownMarkAtMs + graceMs / 2,

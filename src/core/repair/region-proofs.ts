@@ -2,16 +2,18 @@
  * Derives two facts from a node's successful anti-entropy exchanges: its replication lag, and whether a store that started empty may
  * serve reads. An exchange proves that this node holds everything that the peer held when the exchange *started*.
  *
- * Invariant (test/property/region-proofs.test.ts): if `provenSince` returns a time, this node holds every write that any majority of
- * the replicas held at that time, and the exchanges don't prove this for any later time.
+ * Invariant (test/property/region-proofs.test.ts): suppose that `provenSince` returns time T. This node then
+ * holds every write that any majority of the replicas held at T. T is the latest time for which the exchanges
+ * prove this.
  */
 
 import { quorumOf } from '../coordinator/consistency-level.ts';
 import type { NodeId } from '../identity.ts';
 
 /**
- * For each peer, the start time of the latest exchange for one owner class. The time is `unproven` if the peer's store was still
- * syncing in all exchanges so far, because such a store may lack writes that its predecessor acknowledged.
+ * Maps each peer to the start time of its latest exchange with this node, for one owner class. The time is
+ * `unproven` if the peer's store was still syncing during every exchange so far. Such a store may lack writes
+ * that the peer's previous store acknowledged.
  */
 export type Proofs = ReadonlyMap<NodeId, number>;
 
@@ -20,17 +22,24 @@ export const unproven: number = Number.NEGATIVE_INFINITY;
 /** A partition's replicas by region. */
 export type RegionReplicas = ReadonlyMap<string, readonly NodeId[]>;
 
-/** Returns the latest time since which this node has synced with at least one member of every majority of `replicas`. */
+/**
+ * Returns the latest time T up to which this node is known to have every write that a majority of `replicas`
+ * held. Every majority of `replicas` must include a peer whose latest exchange started at or after T.
+ */
 export function provenSince(replicas: readonly NodeId[], proofs: Proofs): number {
   const earliestFirst = replicas.map((replica) => proofs.get(replica) ?? unproven);
   earliestFirst.sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
-  // The majority with the earliest times is the worst case, and the last of its members has the best proof.
+  // The worst case is the majority with the oldest exchanges. One member of that majority is enough, so use
+  // its most recent exchange.
   return earliestFirst[quorumOf(replicas.length) - 1] ?? unproven;
 }
 
 /**
- * Whether a store that started empty may serve a partition. It must have synced with a majority of one region's replicas that serve
- * reads themselves. Otherwise, as in a new cluster, it must have synced with all other replicas.
+ * Returns true if a store that started empty may serve reads of a partition. Either of these conditions is
+ * sufficient:
+ * - The store has synced with a majority of one region's replicas. Only replicas that already serve reads
+ *   count.
+ * - The store has synced with all other replicas. A new cluster relies on this condition.
  */
 export function isPartitionSynced(replicas: RegionReplicas, self: NodeId, proofs: Proofs): boolean {
   const regions = [...replicas.values()];
@@ -48,9 +57,9 @@ export interface PlacedBucket<Class> {
 }
 
 /**
- * Returns the proofs that remain valid under a new cluster map. A bucket keeps its proofs unless its replicas have changed. Every
- * earlier exchange counts for a new bucket, because the peer held none of its keys then. A class gets the proofs that hold for all of
- * its buckets.
+ * Returns the proofs that remain valid under a new cluster map. A bucket keeps its proofs unless its replicas
+ * have changed. A new bucket inherits the proofs of all earlier exchanges, because it had no keys when they
+ * ran. A class gets the proofs that hold for all of its buckets.
  */
 export function carriedProofs<Class>(
   proofs: ReadonlyMap<Class, Proofs>,

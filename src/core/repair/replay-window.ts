@@ -1,18 +1,24 @@
 /**
- * Sets the number of hints in flight to a target in another region. A long round trip needs a large window, but hints that wait in a
- * queue delay the client requests behind them. As in LEDBAT (RFC 6817), the window therefore grows only while the round trip stays
- * close to the shortest one.
+ * Sets the number of hints in flight to a target in another region. A long round trip needs a large window,
+ * but hints that wait in a queue delay the client requests behind them. As in LEDBAT (RFC 6817), the window
+ * therefore grows only while the round-trip time stays close to the lowest time measured.
  */
 
 export interface ReplayWindowLimits {
-  /** The first size. The window shrinks below it only if the link is full, so busy nodes can't starve the replay. */
+  /**
+   * The initial window size. The window shrinks below this size only if the link is congested, so busy nodes
+   * can't starve hint replay.
+   */
   readonly initial: number;
   readonly max: number;
 }
 
-/** A hint that takes this much longer than the fastest one has waited in a queue, on the link or in a node. */
+/**
+ * If a hint takes this much longer than the fastest hint, it is assumed to have been queued in the network or
+ * on a node.
+ */
 const queuedMs = 50;
-/** A hint that takes this long shows that the link is full. */
+/** If a hint takes this long, the link is considered congested. */
 const congestedMs = 1_000;
 
 export class ReplayWindow {

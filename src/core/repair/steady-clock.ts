@@ -1,10 +1,15 @@
 /**
- * A view of the wall clock for decisions that can't be undone. It follows a backward step immediately, but follows a forward step
- * only after the step has lasted for at least `delayMs` of running time. It has to trust the first reading after a restart.
+ * A view of the wall clock for decisions that can't be undone. If the wall clock jumps backward, this clock
+ * follows immediately. If the wall clock jumps forward, this clock follows only after the jump has lasted for
+ * at least `delayMs` of running time. The first reading after a restart is always trusted, because there is
+ * nothing to compare it with.
  */
 export class SteadyClock {
   readonly #delayMs: number;
-  /** The smallest offsets of the wall clock from the running time, in the current period and in the one before it. */
+  /**
+   * The minimum difference between the wall clock and the running time. One field covers the current period,
+   * and the other covers the previous period.
+   */
   #offsetMicros = Number.POSITIVE_INFINITY;
   #offsetBeforeMicros = Number.POSITIVE_INFINITY;
   #periodEndMs = 0;

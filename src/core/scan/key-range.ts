@@ -10,8 +10,8 @@ import { groupedRecordKeyOf, placingPart, recordKeyOf, recordKeysOf } from '../l
 /** A range of keys in one bucket. An empty field sets no bound. */
 export interface KeyRange {
   /**
-   * The key group to select. An empty value selects ungrouped keys. If this is undefined, the range selects all keys when it has no
-   * bounds, and only ungrouped keys otherwise.
+   * The key group to select. An empty value selects ungrouped keys. If this field is undefined, a range
+   * without bounds selects all keys, and a range with bounds selects only ungrouped keys.
    */
   readonly group?: Uint8Array | undefined;
   readonly prefix: Uint8Array;
@@ -21,7 +21,10 @@ export interface KeyRange {
   readonly end: Uint8Array;
 }
 
-/** The record keys from `from` (inclusive) to `to` (exclusive). The range is empty unless `to` is greater. */
+/**
+ * The record keys from `from` (inclusive) to `to` (exclusive). The range is empty unless `to` is greater than
+ * `from`.
+ */
 export interface RecordRange {
   readonly from: Uint8Array;
   readonly to: Uint8Array;

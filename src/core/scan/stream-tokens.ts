@@ -17,7 +17,7 @@ export interface TokenForm<Place> {
   /** Longer tokens are rejected without being parsed. */
   readonly bytesMax: number;
   readonly write: (place: Place, sink: ByteSink) => void;
-  /** Throws MalformedError. */
+  /** Throws MalformedError if the encoding is invalid. */
   readonly read: (reader: ByteReader) => Place;
   /** The fallback position for a token whose format number doesn't match. If undefined, such tokens are rejected. */
   readonly otherwise?: Place;

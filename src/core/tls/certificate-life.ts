@@ -10,7 +10,9 @@ const warningMs = 14 * dayMs;
 /** Short-lived certificates are usually renewed with a third of their lifetime left, so warn only when a fifth is left. */
 const warningShare = 1 / 5;
 
-/** Negative after expiry. */
+/**
+ * Returns the number of days until the certificate expires. The result is negative if it has already expired.
+ */
 export function daysLeft({ notAfterMs }: Life, nowMs: number): number {
   return (notAfterMs - nowMs) / dayMs;
 }

@@ -13,10 +13,12 @@ import type { NodeId, PartitionId } from '../identity.ts';
 export type ReplicasOf = (partition: PartitionId) => readonly NodeId[];
 
 /**
- * Builds a short list of nodes greedily. For each partition that has no replica in the list yet, it adds the first live replica.
- * `self` comes first if it is a replica, because reading from it needs no network hop. Local replicas come before those in
- * other regions, so a remote replica gets only the partitions without a live local one. Returns `undefined` if some partition has no
- * live replica.
+ * Builds a short list of nodes to follow, or returns `undefined` if some partition has no live replica. The
+ * algorithm is greedy: for each partition that has no replica in the list yet, it adds the first live
+ * replica.
+ *
+ * `self` comes first if it is a replica, because reading from it needs no network hop. Replicas in the local
+ * region come next. A replica in another region is used only for partitions that have no live local replica.
  */
 export function chooseReplicas(
   partitions: readonly PartitionId[],
@@ -82,7 +84,10 @@ export function othersNeeded(copies: number, quorum: number): number {
   return copies - quorum;
 }
 
-/** Returns how many of a group's replicas must hold some data, including any that has it already, so that every read sees it. */
+/**
+ * Returns how many of a group's replicas must hold a write for every read to see it. Unlike in
+ * `othersNeeded`, the count includes the original replica.
+ */
 export function holdersNeeded({ nodes, responses }: ResponseGroup): ResponseGroup {
   return { nodes, responses: othersNeeded(nodes.length, responses) + 1 };
 }

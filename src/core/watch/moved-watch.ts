@@ -21,7 +21,10 @@ export interface WatchedReplicas {
   readonly isLocal?: (node: NodeId) => boolean;
 }
 
-/** Returns the replicas and positions to follow. Returns `point` itself if they are unchanged, or `undefined` if there is a gap. */
+/**
+ * Returns the replicas and positions to follow. Returns `point` itself if nothing has to change. Returns
+ * `undefined` if the watch can't continue without a gap.
+ */
 export function moveWatch(
   point: ResumePoint,
   { partitions, replicasOf, self, isLocal }: WatchedReplicas,
@@ -82,9 +85,9 @@ export interface ReportedPlaces {
 }
 
 /**
- * Returns a failover position for each node in `sharing`, which maps a node to the followed replicas that share a partition with it
- * (as indexes into `followed`). A node is omitted unless all of those replicas have reported a position for it. If they report
- * different positions, the earliest one is used.
+ * Returns a failover position for each node in `sharing`. That argument maps a node to the followed replicas
+ * that share a partition with it (as indexes into `followed`). A node is omitted unless all of those replicas
+ * have reported a position for it. If they report different positions, the earliest one is used.
  */
 export function placesOfOthers(
   followed: readonly ReportedPlaces[],

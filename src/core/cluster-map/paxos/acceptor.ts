@@ -53,7 +53,10 @@ export function accept(state: AcceptorState, ballot: number, map: string): Vote 
   return { granted: true, state: { ...state, promised: ballot, accepted: { ballot, map } } };
 }
 
-/** The property names are stored on disk and must not change. Earlier releases read only the first vote and ignore `others`. */
+/**
+ * Encodes the votes for storage on disk. The property names must not change. Earlier releases read only the
+ * first vote and ignore `others`.
+ */
 export function encodeVotes([first, ...others]: readonly AcceptorState[]): string {
   return JSON.stringify({ ...first, ...(others.length > 0 && { others }) });
 }

@@ -92,7 +92,8 @@ export function chooseVoters({ members, before, storeOf, lost }: VoterChoice): r
   const formerIn = (region: string | undefined): number => countIn(former, region);
   while (chosen.length < wanted && chosen.length < candidates.length) {
     const all = candidates.filter((candidate) => !chosen.includes(candidate));
-    // Take the region with the fewest voters so far. Of those, take the one that had the most voters.
+    // Pick the region with the fewest voters so far. In a tie, pick the region that had the most voters in
+    // the previous map.
     const { region } = all.reduce((best, each) =>
       (countIn(chosen, each.region) - countIn(chosen, best.region) ||
         formerIn(best.region) - formerIn(each.region)) < 0
@@ -117,7 +118,10 @@ interface Candidate extends Pick<MapMember, 'region' | 'zone'> {
   readonly voter: VoterEntry;
 }
 
-/** Returns true if `voters` depend less on a single region than the map's voters do. */
+/**
+ * Returns true if the largest share of votes in any one region is smaller for `voters` than for the map's
+ * current voters.
+ */
 export function isBetterSpread(voters: readonly VoterEntry[], map: ClusterMap): boolean {
   const shareOf = (entries: readonly VoterEntry[]): number =>
     largestRegionOf(membersOf(map).filter(({ id }) => entries.some(({ node }) => node === id))) /
@@ -129,7 +133,7 @@ function countIn(nodes: readonly Pick<MapMember, 'region'>[], region: string | u
   return nodes.filter((node) => node.region === region).length;
 }
 
-/** Returns the number of nodes in the region that has the most, or 0 if there are no regions. */
+/** Returns the number of nodes in the largest region, or 0 if there are no regions. */
 function largestRegionOf(nodes: readonly Pick<MapMember, 'region'>[]): number {
   return Math.max(0, ...regionsOf(nodes).map((region) => countIn(nodes, region)));
 }
