@@ -74,7 +74,10 @@ export class Candidacy {
     return this.#parts.clock.monotonicMs() < this.#restsUntilMs;
   }
 
-  /** Stays out of elections for `durationMs`, plus the allowance for other regions. */
+  /**
+   * Keeps this node from starting an election for `durationMs`, plus an allowance for latency between
+   * regions.
+   */
   rest(durationMs: number): void {
     const { clock, regions } = this.#parts;
     this.#restsUntilMs = clock.monotonicMs() + durationMs + regions.allowanceMs(this.#place);

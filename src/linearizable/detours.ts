@@ -1,7 +1,9 @@
 /**
- * Finds a way to the leader region through a third region. If only the link between two regions is cut, each of them can still form
- * a majority with the third. They would take leadership from each other on every request, so the region that shouldn't lead forwards
- * its requests through the third region instead.
+ * Finds a detour: a route to the leader region through a third region.
+ *
+ * If only the link between two regions fails, each of them can still form a majority with the third region.
+ * The two would then take leadership from each other on every request. To prevent this, the region that isn't
+ * the leader region forwards its requests through the third region.
  */
 
 import type { NodeId } from '../core/identity.ts';
@@ -12,7 +14,10 @@ import type { QuorumReadParts } from './quorum-read.ts';
 const timeoutMs = 250;
 const nothing = new Uint8Array(0);
 
-/** Resolves with the first replica in a third region to report that it reaches the leader region, or `undefined` if none does. */
+/**
+ * Asks the replicas in third regions whether they can reach the leader region. Resolves with the first
+ * replica that confirms it can, or with `undefined` if none does.
+ */
 export function findDetour(
   { peers, layout, regions }: Pick<QuorumReadParts, 'peers' | 'layout' | 'regions'>,
   key: AskedKey,

@@ -58,7 +58,9 @@ async function readPage(
     const own = acceptor.own(key);
     return own && offerHistory(own, store.requests.gaps(key, own.stamp), receiver, requestsMax);
   };
-  // The key may be written during the read. The earlier state tells what the entries cover, and the later one which were kept.
+  // The key may be written while the page is read, so check its state both before and after. The earlier
+  // state determines which versions the entries cover. The later state determines which of their writes have
+  // survived.
   const earlier = offer();
   const { entries, next } = await store.requests.page(key, after);
   const later = offer();

@@ -1,6 +1,6 @@
 /**
- * Fills the gaps in a new or rebuilt acceptor's request history from the other acceptors. Without this, no history would cover a
- * key's earlier writes once all its replicas have moved.
+ * Fills the gaps in a new or rebuilt acceptor's request history from the other acceptors. Without this copy,
+ * no history would cover a key's earlier writes once all its replicas have moved.
  *
  * The copy runs after the acceptor has started to receive writes, because a busy key would otherwise get a new gap. An interrupted
  * copy is safe, because a gap shrinks only after its request IDs are stored. Expired gaps are skipped, which bounds the work.
@@ -29,7 +29,7 @@ export interface HistoryCopyDependencies {
   readonly peers: ReachableNodes & { background(node: NodeId): Pick<PeerLink, 'call'> };
 }
 
-/** One key's record and gaps at the start of its copy. */
+/** A key's record and history gaps, as they were when the copy of its history started. */
 interface WantedHistory {
   readonly key: AskedKey;
   readonly record: LinearizableRecord;
@@ -58,7 +58,10 @@ export class HistoryCopy {
     this.#mapNumber = dependencies.layout.version;
   }
 
-  /** Covers the partitions that this node is gaining, or those that it owns. Returns false if a retry could copy more. */
+  /**
+   * Copies the histories of the partitions that this node is gaining (`incoming`) or already replicates
+   * (`owned`). Returns false if the copy is incomplete and should be retried.
+   */
   async run(scope: 'incoming' | 'owned'): Promise<boolean> {
     const { layout } = this.#deps;
     const self = layout.self.id;
@@ -112,7 +115,7 @@ export class HistoryCopy {
     const left = this.#wanted(key);
     if (left === undefined) return;
     if (results.length < owners.length || results.includes('failed')) this.#isComplete = false;
-    // A release before 0.4.0 counts as having no gaps, as it does when a leader queries it.
+    // Treat a source that runs a release before 0.4.0 as having no gaps. Leaders make the same assumption.
     else if (results.includes('unsupported')) store.requests.narrow(key, left.gaps, []);
   }
 

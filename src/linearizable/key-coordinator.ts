@@ -68,8 +68,8 @@ type Led<Result> =
   | { readonly kind: 'led'; readonly result: Result }
   | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
   /**
-   * The node did not execute the operation. `isExcused` is true for a timeout that doesn't indicate a node failure, because the
-   * deadline was short or the node has since responded to other calls.
+   * The node did not execute the operation. `isExcused` is true for a timeout that doesn't indicate a node
+   * failure. Either the deadline was short, or the node has since responded to other calls.
    */
   | { readonly kind: 'refused'; readonly isExcused?: boolean }
   /** The node did nothing, because it has a different cluster map. */
@@ -150,7 +150,10 @@ export class KeyCoordinator implements KeyOperations {
     await this.repairHere(key, route.replaces, begin, deadlineMs);
   }
 
-  /** Like `tend`, but only if this node is or can become the leader. Otherwise resolves with the known leader. */
+  /**
+   * Like `tend`, but runs the repair on this node. If this node can't become the leader, the call resolves
+   * with the known leader instead.
+   */
   async repairHere(
     key: AskedKey,
     replaces: number,
@@ -164,7 +167,10 @@ export class KeyCoordinator implements KeyOperations {
     return undefined;
   }
 
-  /** Returns the replica in the leader region that this node would send the key's operations to, if there is one. */
+  /**
+   * Returns the node that the key's operations are routed to. Returns `undefined` unless the route leads
+   * directly to a replica in the leader region.
+   */
   relayTargetOf(key: AskedKey): NodeId | undefined {
     const route = this.#routes.to(key);
     return route?.relay === false && this.#deps.regions.isInLeaderRegion(route.node, key)
@@ -327,7 +333,8 @@ export class KeyCoordinator implements KeyOperations {
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, (deadlineMs - sentMs) * 0.95);
     const allowanceMs = regions.allowanceMs(key);
-    // A request may take four round trips: to the leader, and then for an election, a read and a write.
+    // A request may take four round trips. One reaches the leader, which may need three more for an election,
+    // a read and a write.
     const isShort = timeoutMs < shortDeadlineMs + 2 * allowanceMs;
     return new Promise((resolve) => {
       const passed: PassedOperation = { key, route, sentMs };

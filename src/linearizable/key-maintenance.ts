@@ -79,7 +79,10 @@ export class KeyMaintenance {
     if (this.#workers < workersMax) void this.#worker();
   }
 
-  /** Repairs a key for a peer if this node is or can become the leader. Otherwise resolves with the known leader. */
+  /**
+   * Repairs a key at a peer's request. If this node can't become the leader, the call resolves with the known
+   * leader instead.
+   */
   lead(
     key: AskedKey,
     { replaces, damagedStore: owner, damage: corruption }: LeadKey,

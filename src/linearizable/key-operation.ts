@@ -12,7 +12,7 @@ export interface PassedOn {
 
 export interface KeyOperation {
   readonly bucket: Bucket;
-  /** Bucket, zero byte, key: see core/layout/record-key.ts. */
+  /** The bucket name, a zero byte and the key. See core/layout/record-key.ts. */
   readonly recordKey: Uint8Array;
   readonly request: KeyRequest;
   /** Monotonic milliseconds. */
@@ -22,13 +22,17 @@ export interface KeyOperation {
   /** Set if a peer forwarded the operation, and undefined if it came directly from a client. */
   readonly passedOn: PassedOn | undefined;
   /**
-   * Reads only. A revision that the client has seen. The read can skip the leader if a majority responds and their newest record
-   * has at least this revision. That record may be uncommitted, but it includes the effects of every committed write.
+   * For a read, a revision that the client has seen. The read can skip the leader if a majority responds and
+   * their newest record has at least this revision. That record may be uncommitted, but it includes the
+   * effects of every committed write.
    */
   readonly seenRevision?: number | undefined;
-  /** Reads only. If true, the leader first rewrites the key if any acceptor is missing the key's newest record. */
+  /**
+   * For a read, true if the key must be repaired first. The leader rewrites the key if any acceptor lacks its
+   * newest record.
+   */
   readonly isRepaired?: boolean;
-  /** Reads only. If true, the leader must serve the read, because it knows about uncommitted writes. */
+  /** For a read, true if the leader must serve it. Only the leader knows about all its uncommitted writes. */
   readonly isLeaderNeeded?: boolean;
   /** The operation's span, if the request is sampled. */
   readonly span?: Span | undefined;

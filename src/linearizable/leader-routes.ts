@@ -1,7 +1,7 @@
 /**
- * Chooses the node to send a key's operations to. The partition's first replica normally leads, and other replicas redirect to the
- * leader. If the leader is unreachable or silent for a second, another replica is asked to take over. With regions, that is a
- * replica in the leader region if possible.
+ * Chooses the node to send a key's operations to. The partition's first replica normally leads, and other
+ * replicas redirect to the leader. If the leader is unreachable or silent for a second, another replica is
+ * asked to take over. In a cluster with regions, a replica in the leader region is preferred.
  */
 
 import type { KeyPartition } from '../core/cluster-map/voting-stores.ts';
@@ -28,7 +28,10 @@ export interface LeaderRoute {
   readonly relay: boolean;
   /** If `relay` is true, the ballot of the leader that the operation is forwarded to. */
   readonly relayedRound?: number;
-  /** True if the route may start an election because this node can't reach the leader region. See `findDetour`. */
+  /**
+   * True if this node can't reach the leader region, so using the route may start an election. See
+   * `findDetour`.
+   */
   readonly isCutOff?: boolean;
 }
 
@@ -83,9 +86,10 @@ export class LeaderRoutes {
       this.#isReachable(detour.via, place)
     )
       return { node: detour.via, replaces: 0, relay: true };
-    // If the leader is unreachable, relay through the node that reported it. Otherwise, during a partial network partition, nodes
-    // that can reach different replicas would keep forcing elections. A cut from the leader region needs a detour instead, because
-    // it usually affects that node too.
+    // If the leader is unreachable, relay through the node that reported it. Otherwise, during a partial
+    // network partition, nodes that can reach different replicas would keep forcing elections. If the whole
+    // leader region is unreachable, use a detour instead, because the reporting node usually can't reach that
+    // region either.
     const mayRelay = leader !== undefined && !(isCutOff && regions?.isInLeaderRegion(leader, place));
     if (mayRelay && namedBy !== undefined && this.#isReachable(namedBy, place))
       return { node: namedBy, replaces: 0, relay: true, relayedRound: round };
@@ -101,7 +105,10 @@ export class LeaderRoutes {
     return node && { node, replaces: round, relay: false };
   }
 
-  /** Relays the partition's operations through `via` for a while, unless this node reaches a leader or the leader region. */
+  /**
+   * Routes the partition's operations through `via` for the next `detourMs`. The detour applies only while
+   * this node can't reach the leader region. A direct route to a known leader takes precedence.
+   */
   detour(place: KeyPartition, via: NodeId): LeaderRoute {
     this.#detours.set(place, { via, untilMs: this.#deps.env.clock.monotonicMs() + detourMs });
     return { node: via, replaces: 0, relay: true };

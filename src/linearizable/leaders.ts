@@ -130,7 +130,8 @@ export class Leaders implements BackgroundService {
     for (const lead of this.#partitions.values()) {
       if (lead.present === undefined) continue;
       const [first] = owners.replicasOf(lead.place);
-      // Outside the leader region, hand back to any of its replicas, because the first one may be down for a long time.
+      // A leader outside the leader region steps down if any replica in that region is reachable. It doesn't
+      // wait for the partition's first replica, which may be down for a long time.
       const hasSuccessor = regions.isInLeaderRegion(self, lead.place)
         ? first !== undefined && first !== self && client.isResponding(first)
         : !regions.isCutOff(lead.place);

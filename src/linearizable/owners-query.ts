@@ -37,7 +37,7 @@ export interface OwnersQueryOptions {
   readonly groups: OwnerGroups;
   /** The kind of quorum to wait for. See `hasEnough`. */
   readonly needs: Exclude<OwnersCall['kind'], 'wait'>;
-  /** Ends the query before it has the quorum that `needs` specifies. */
+  /** If this function returns true, the query ends without waiting for the quorum that `needs` specifies. */
   readonly isEnough?: ((shown: readonly ShownState[]) => boolean) | undefined;
   readonly queryOf: (store: number) => AskedOwner['query'];
   readonly deadlineMs: number;

@@ -57,7 +57,7 @@ export interface RequestProgress {
   /** The number of acceptors that had completed the query when it ended. */
   acked: number;
   hasReachedMajority: boolean;
-  /** The parent of the spans of the request's queries, if it is sampled. */
+  /** The parent span for the request's queries. It is set only if the request is sampled. */
   readonly span?: Span | undefined;
 }
 
@@ -131,8 +131,9 @@ export class PartitionLead {
     const { node, round } = this.#candidacy.knownLeader;
     if (node !== undefined && round > replaces) return { node, round };
     if (isBehind || this.#candidacy.isResting) return { node: undefined, round };
-    // Outside the leader region, run only when asked to replace a leader. The sender has then tried the leader region, whereas
-    // any other request may just have been routed to the previous leader.
+    // A node outside the leader region starts an election only if the sender asks it to replace a leader.
+    // Such a sender has already tried the leader region. Any other request may have come here only because
+    // this node used to be the leader. The partition's first election is exempt from this rule.
     const { regions, self } = this.#parts;
     const isUnasked = replaces === 0 && round > 0 && this.#taking === undefined;
     if (isUnasked && !regions.isInLeaderRegion(self, this.place)) return { node: undefined, round };
@@ -143,8 +144,9 @@ export class PartitionLead {
   }
 
   /**
-   * True if the local disk is far behind and the other acceptors can commit without this node. Clients get no backpressure in that
-   * case, so writes to the local disk would pile up in memory if this node kept leading.
+   * True if the local store is far behind and the other acceptors can commit without it. A store that is
+   * being rebuilt also counts as behind. Clients get no backpressure from such a store, so writes to the
+   * local disk would pile up in memory if this node kept leading.
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
@@ -363,7 +365,10 @@ export class PartitionLead {
     );
   }
 
-  /** Returns the deadline of a query whose request must still have time to write if an acceptor hangs. */
+  /**
+   * Returns a deadline halfway between now and `deadlineMs`. If an acceptor hangs during the query, the
+   * request still has time for its write.
+   */
   #halfwayTo(deadlineMs: number): number {
     return (this.#parts.clock.monotonicMs() + deadlineMs) / 2;
   }

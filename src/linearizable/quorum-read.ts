@@ -41,7 +41,8 @@ export function readQuorum(
       const costMs = node === self ? -1 : peers.latencyMs(node);
       return { store, node, distanceMs: regions.distanceMs(node), costMs };
     })
-    // Sort by region first. The latency of calls misleads, because a nearby leader's calls include its wait for other regions.
+    // Sort by the distance to each region first. Call latency alone is misleading, because calls to a nearby
+    // leader include the time that it spends waiting for other regions.
     .sort((a, b) => a.distanceMs - b.distanceMs || a.costMs - b.costMs);
   // Query only the nearest acceptors that form a majority.
   let count = 1;

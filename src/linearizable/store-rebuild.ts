@@ -112,7 +112,10 @@ export class StoreRebuild implements BackgroundService {
     }
   }
 
-  /** Runs once the store votes, because a missing request history must not delay the return of a quorum. */
+  /**
+   * Copies the request histories. This runs only after the store has become a voter, so that the copy doesn't
+   * delay restoring a quorum.
+   */
   async #copyHistories(signal: AbortSignal): Promise<void> {
     const { env, copyHistories } = this.#deps;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {

@@ -49,7 +49,10 @@ export class VotingOwners {
     return groups;
   }
 
-  /** Returns the current replicas, which are the nodes that may lead. The first one normally does. */
+  /**
+   * Returns the current replicas, which are the nodes that may lead. The first replica is normally the
+   * leader.
+   */
   replicasOf({ ownerClass, partition }: KeyPartition): readonly NodeId[] {
     return this.#layout.ownersOf(ownerClass, partition).coordinatingReplicas;
   }
