@@ -71,7 +71,10 @@ export class CombinedUpdates {
   });
   readonly #deadlines: Deadlines<WaitingUpdate>;
 
-  /** `partsFor` returns the dependencies for one operation, which record spans if it is sampled. */
+  /**
+   * `partsFor` returns the dependencies for one operation. If the operation is sampled, those dependencies
+   * record spans.
+   */
   constructor(
     parts: ReplicatedWriteDependencies,
     partsFor: (operation: WriteOperation) => ReplicatedWriteDependencies,

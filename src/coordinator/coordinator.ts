@@ -82,7 +82,10 @@ export class Coordinator implements Coordination {
     this.#updates = new CombinedUpdates(this.#deps, (operation) => this.#partsFor(operation));
   }
 
-  /** Returns the dependencies for one operation. If it is sampled, they record spans. */
+  /**
+   * Returns the dependencies for one operation. For a sampled operation, they are wrapped so that they record
+   * spans.
+   */
   #partsFor({ span }: ReadOperation | WriteOperation): Parts {
     const deps = this.#deps;
     if (span === undefined) return deps;
@@ -106,7 +109,10 @@ export class Coordinator implements Coordination {
     return this.#sharedReads.read(operation);
   }
 
-  /** Creates the version locally or forwards the write to a replica. If no replica is up, stores hints if allowed. */
+  /**
+   * Creates the version locally or forwards the write to a replica. If no replica is up, the write is stored
+   * as hints, provided that its level or handoff mode allows this.
+   */
   async write(operation: WriteOperation): Promise<WriteResult> {
     const result = await this.#write(operation);
     if (result.kind !== 'misplaced') return result;
@@ -141,7 +147,8 @@ export class Coordinator implements Coordination {
     // Hints on this node and its fallback nodes count only for the replicas in this region.
     const isNear = (node: NodeId): boolean => placed.regionOf?.(node) === placed.region;
     const [targets, fallbacks] = [placed.homes.filter(isNear), plan.fallbacks.filter(isNear)];
-    // Without regions, `#plan` has already counted the nodes that can store hints if no replica is up.
+    // If no replica is up and the cluster has no regions, `#plan` has already checked that enough nodes can
+    // store hints.
     const isCounted = forwarded === undefined && placed.regionOf === undefined;
     if (!isCounted && (!plan.mayActAsFallback || 1 + fallbacks.length < demand.responses))
       throw notForwarded(failures, demand);

@@ -1,7 +1,8 @@
 /**
- * Handles a write when none of the key's replicas is up, if the write uses level ANY or sloppy handoff. This node creates the
- * version and stores a hint for every replica. Fallback nodes then each store a hint for a different replica until the consistency
- * level is met (Dynamo, section 4.6). If a fallback node fails, the next one is tried.
+ * Handles a write when none of the key's replicas is up. The write must use level ANY or sloppy handoff. This
+ * node creates the version and stores a hint for every replica. Fallback nodes then each store a hint for a
+ * different replica until the consistency level is met (Dynamo, section 4.6). If a fallback node fails, the
+ * next one is tried.
  */
 
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
@@ -31,7 +32,10 @@ export interface HintsOnlyDependencies extends CoordinatorParts {
 
 export interface HintsOnlyPlan {
   readonly placed: Placed;
-  /** The replicas to store hints for. In a cluster with regions, they and the fallback nodes are in this node's region. */
+  /**
+   * The replicas to store hints for. In a cluster with regions, both these replicas and the fallback nodes
+   * are in this node's region.
+   */
   readonly targets: readonly NodeId[];
   /** The candidate fallback nodes in order of preference, excluding this node. */
   readonly fallbacks: readonly NodeId[];

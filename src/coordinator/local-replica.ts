@@ -57,7 +57,7 @@ export interface LocalReplicaDependencies {
   readonly records: LocalRecords;
   readonly layout: Pick<PlacingLayout, 'serving'>;
   readonly timers: Timers;
-  /** Whether the store started empty and may not serve reads of the key yet. */
+  /** Returns true if the store started empty and isn't allowed to serve reads of the key yet. */
   readonly isSyncing: (recordKey: Uint8Array) => boolean;
   /** Called for errors that indicate a bug. The coordinator sees only a failed call. */
   readonly onUnexpected: (error: unknown) => void;
@@ -94,7 +94,8 @@ export class LocalReplica implements ReplicaClient {
       if (!(error instanceof EngineError)) throw error;
       response = { kind: 'failed', reason: 'storage-failed' };
     }
-    // A store can't finish syncing until read repair has restored its corrupt records, so it must report them.
+    // Report a corrupt record even while the store is syncing. The sync can't finish until read repair has
+    // restored the record.
     const isCorrupt = response.kind === 'failed' && response.reason === 'record-damaged';
     const isRejected = !isCorrupt && !includeSyncing && this.#deps.isSyncing(recordKey);
     done(isRejected ? { kind: 'failed', reason: 'syncing' } : response);

@@ -50,7 +50,10 @@ export interface WriteOperation {
   readonly deadlineMs: number;
   /** Encodes the write as `kindred.v1.Operation`, for forwarding to a replica. */
   readonly encodeForwarded: () => Uint8Array;
-  /** The sender's map version, if the write was forwarded here. It can be forwarded again only if the map version differs. */
+  /**
+   * The sender's map version, if the write was forwarded here. This node may forward the write again only if
+   * its own map version differs.
+   */
   readonly forwardedUnder: number | undefined;
   /** The operation's span, if the request is sampled. */
   readonly span?: Span | undefined;

@@ -44,7 +44,10 @@ export interface PeerLinks {
   background(node: NodeId): Pick<PeerLink, 'call'>;
 }
 
-/** Returns a client that uses the data channel if a client is waiting, and the background channel otherwise. */
+/**
+ * Returns a client for the replica on `node`. It uses the data channel if a request is waiting for the result
+ * (`isAwaited`), and the background channel otherwise.
+ */
 export function peerReplicaOn(
   peers: PeerLinks,
   node: NodeId,
@@ -63,7 +66,7 @@ export class PeerReplica implements ReplicaClient {
     this.#link = link;
   }
 
-  /** Returns a client whose calls are children of `span`. */
+  /** Returns a client that records its calls as child spans of `span`. */
   traced(span: Span): PeerReplica {
     return new PeerReplica(this.node, tracedLink(this.#link, this.node, span));
   }

@@ -156,7 +156,7 @@ export class ReadCoordinator {
     const placed = lists.place(bucket.name, recordKey);
     const { homes: replicas, layoutVersion } = placed;
     const { groups } = attemptOf(strength, placed);
-    // The lookup waits for every replica that it queries, so a local level must leave out the other regions.
+    // The lookup waits for every replica that it queries, so at a local level it must skip the other regions.
     const candidates = lists.up(
       placed.regionOf && isLocalLevel(strength) ? nodesWithin(groups, replicas) : replicas,
     );
@@ -243,7 +243,10 @@ function attemptOf(strength: Strength, placed: Placed): ReadAttempt {
   };
 }
 
-/** Returns the level that limits a background repair. Restoring a corrupt record takes the replicas of all regions. */
+/**
+ * Returns the consistency level that determines which replicas a background repair covers. Returns
+ * `undefined` if a record is corrupt, because restoring it requires the replicas in all regions.
+ */
 function repairScope(strength: Strength, { failures }: ReadCore): Strength | undefined {
   return failures.some(({ reason }) => reason === 'record-damaged') ? undefined : strength;
 }

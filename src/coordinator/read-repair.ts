@@ -1,6 +1,7 @@
 /**
- * Read repair compares a key's replicas and sends the merged record to the stale ones (Dynamo, section 5). At a local level, it
- * stays within the local set, unless it needs a version or a record that only another region has.
+ * Read repair compares a key's replicas and sends the merged record to the stale ones (Dynamo, section 5). At
+ * a local level, a repair normally involves only the local replicas. It contacts other regions to fetch a
+ * version that is missing locally, or to restore a corrupt record.
  */
 
 import { covers, type Dot, emptyClock, type VectorClock } from '../core/causality/clocks.ts';
@@ -45,13 +46,19 @@ export interface ReadRepairOptions {
 
 export interface RepairOutcome {
   /**
-   * True if enough intact replicas responded to guarantee that their records include every acknowledged version. In that case, if
-   * the local record is corrupt, it is restored from those records, time permitting.
+   * True if enough intact replicas responded to guarantee that their records include every acknowledged
+   * version. A corrupt local record is then restored from those records if the deadline allows.
    */
   readonly restorable: boolean;
-  /** True if `restorable` is true and none of the intact replicas returned a record. A write can then discard the corrupt one. */
+  /**
+   * True if `restorable` is true and none of the intact replicas returned a record. A write can then discard
+   * the corrupt local record.
+   */
   readonly isLost: boolean;
-  /** True if the local record includes every version that a quorum returned. See `quorumLevelOf` for which quorum. */
+  /**
+   * True if the local record includes every version that a quorum returned. `quorumLevelOf` determines the
+   * kind of quorum.
+   */
   readonly hasQuorum: boolean;
   /** The dot of an earlier attempt of the same request, if any replica remembers one. */
   readonly attempt?: Dot | undefined;
@@ -61,7 +68,7 @@ type RepairedKey = Pick<WriteOperation, 'bucket' | 'recordKey' | 'deadlineMs' | 
 
 interface PlacedRepair extends Omit<ReadRunOptions, 'attempts' | 'restoreFrom'> {
   readonly homes: readonly NodeId[];
-  /** The majorities that the operation's level refers to. */
+  /** The responses that form a quorum for this operation. See `quorumLevelOf`. */
   readonly quorum: readonly ResponseGroup[];
 }
 
@@ -90,7 +97,7 @@ export class ReadRepair {
     });
   }
 
-  /** Returns a view whose repairs are children of `span`. */
+  /** Returns a wrapper that records its repairs as child spans of `span`. */
   traced(span: Span): Repairs {
     const clientOf = tracedClients(this.#deps.clientOf, span);
     const traced = new ReadRepair({ ...this.#deps, clientOf }, { repairsMax: 0 });
@@ -106,7 +113,10 @@ export class ReadRepair {
     return this.#backlog.pending;
   }
 
-  /** Schedules a background repair of the key. If `strength` is a local level, the repair covers only the local set. */
+  /**
+   * Schedules a background repair of the key. If `strength` is a local level, the repair covers only the
+   * local replicas.
+   */
   later(bucket: Bucket, recordKey: Uint8Array, strength?: Strength, span?: Span): void {
     // This fault injection is safe because a full backlog also drops repairs. The next read detects any divergence.
     if (this.#deps.env.rarePath('repair-backlog-full')) return;
@@ -169,8 +179,9 @@ export class ReadRepair {
   /**
    * Brings the local record up to date before a write. Never rejects.
    *
-   * `isBehind` means that the record is stale rather than corrupt. In that case, this method queries all replicas that count toward
-   * the write's level. It waits for the slow ones, or for other regions, only if the rest lack a version that the writer has seen.
+   * `isBehind` means that the record is stale rather than corrupt. In that case, this method queries all
+   * replicas that count toward the write's level. It normally returns once a quorum has responded. If that
+   * quorum lacks a version that the writer has seen, it also waits for slow replicas or other regions.
    */
   async catchUp(operation: WriteOperation, isBehind: boolean): Promise<RepairOutcome> {
     if (!isBehind) return await this.#repair(operation, false);
@@ -197,7 +208,8 @@ export class ReadRepair {
         return { ...(await this.#fill(wantedContext(context, attempt, clock), repair)), attempt };
       if (result.kind === 'answer') {
         clock = result.record?.clock ?? emptyClock;
-        // The merged record may be missing the earlier attempt if the read finished before the replica that has it responded.
+        // The merged record may lack the earlier attempt, because the read can finish before the replica with
+        // that attempt responds.
         const hasAttempt = attempt === undefined || covers(clock, attempt);
         if (hasAttempt && (context === undefined || clockReaches(clock, withKnownEpochs(context, clock))))
           return { ...nothingLearned, hasQuorum: true, attempt };
@@ -213,8 +225,9 @@ export class ReadRepair {
   }
 
   /**
-   * Looks for a context in the local set and then in the other regions. Stores the result on this node and, if possible, on a local
-   * majority. Returns `undefined` if no replica had the context in time.
+   * Fetches a record that covers the context, trying the local replicas first and then the other regions. The
+   * record is stored on this node, and also on a local majority if possible. Returns `undefined` if no such
+   * record arrives in time.
    */
   async #fetch(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome | undefined> {
     const here = { nodes: [this.#deps.self], responses: 1 };
@@ -223,8 +236,9 @@ export class ReadRepair {
   }
 
   /**
-   * Catches up a store that started empty. Such a store serves no reads, so it can't count toward the quorum, and a read would not
-   * repair a record that is only stale.
+   * Brings the key up to date on a store that started empty. Such a store serves no reads, so it can't count
+   * toward the quorum. Read repair would also skip its stale record, so this method merges the result into
+   * the store directly.
    */
   async #fill(minContext: CausalContext, repair: PlacedRepair): Promise<RepairOutcome> {
     const { env, self, clientOf } = this.#deps;
@@ -247,7 +261,10 @@ export class ReadRepair {
     return { ...nothingLearned, hasQuorum: response.kind === 'merged' };
   }
 
-  /** Reads until the result covers the context. `choices` lists the groups that must respond, from strongest to weakest. */
+  /**
+   * Reads until the result covers the context. `choices` lists alternative response requirements, from
+   * strongest to weakest.
+   */
   #search(
     minContext: CausalContext,
     repair: PlacedRepair,

@@ -65,7 +65,10 @@ export type ReadRunResult =
 
 /** The fraction of the remaining time reserved for fallback levels, which also need to fetch and repair records. */
 const fallbackShare = 0.25;
-/** The fraction of the remaining time after which a slow local replica stops delaying the search for a context in other regions. */
+/**
+ * The fraction of the remaining time that a read waits for slow local replicas before it searches other
+ * regions for `minContext`.
+ */
 const localShare = 0.1;
 
 export class ReadRun {

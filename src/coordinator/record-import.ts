@@ -62,7 +62,8 @@ export async function importRecord(
   let hasSent = false;
   try {
     for (;;) {
-      // If the replicas have the record already, this read is what makes it as visible as a write at the bucket's level.
+      // If the replicas already have the record, the import writes nothing. This read's repair then makes the
+      // record as visible as a write at the bucket's level would.
       const { region } = lists.place(bucket.name, recordKey);
       const strength = quorumLevelOf({ kind: 'level', level: bucket.writeLevel, region });
       const reading = { bucket, recordKey, strength, fallback: [], minContext: undefined, deadlineMs };
@@ -121,7 +122,8 @@ function mergeWith(
   const before = held === undefined ? 0 : encodedLength(held);
   const exceeded = exceedsBounds(decision.record, bytes.length, before, recordBytesMax);
   if (exceeded === 'record-too-large') throw importTooLarge('record', bytes.length, recordBytesMax);
-  // Merges in the source cluster may have made the clock this long, so reject it only if this merge adds to it.
+  // The imported clock may already be over the limit because of merges in the source cluster. Reject the
+  // record only if this merge makes the clock even longer.
   if (exceeded !== undefined && decision.record.clock.length > record.clock.length)
     throw invalid('clock', 'has too many entries to fit in a context', 'too-large');
   if (!mayGrow && growsRecord(held, decision.record))

@@ -1,7 +1,7 @@
 /**
- * The receiving side of a write from another region. The relay merges the record, forwards it to the key's other replicas in its
- * region, and keeps hints for those that miss it. Hints and repairs from other regions are forwarded in the same way, so that a
- * region catches up with about one copy of each record.
+ * The receiving side of a write from another region. The relay merges the record, forwards it to the key's
+ * other replicas in its region, and keeps hints for those that miss it. Hints and repairs from other regions
+ * are forwarded in the same way, so each record crosses the WAN only about once when a region catches up.
  *
  * The relay always forwards its merged record, never the bytes that it received. Another replica may have collected a tombstone
  * that this replica still holds, and an old version without that tombstone would resurrect the key there.
@@ -46,7 +46,10 @@ export interface RegionRelayDependencies {
   readonly repairLater: (bucket: Bucket, recordKey: Uint8Array) => void;
 }
 
-/** A key, and its other replicas and learners in this region under the map version `placedBy`. */
+/**
+ * A key, together with its other replicas and learners in this region. `placedBy` is the version of the map
+ * that lists them.
+ */
 interface Neighbors {
   readonly recordKey: Uint8Array;
   readonly bucket: Bucket;
@@ -65,7 +68,10 @@ interface Delivery {
 
 /** The minimum timeout for forwarding a record. It applies even if the coordinator's deadline is sooner. */
 const deliveryMsMin = 1_000;
-/** Repairs are always fsynced, because a quorum read assumes that the replicas that agree won't lose the record. */
+/**
+ * Repairs are always fsynced, because a quorum read assumes that a record is durable on the replicas that
+ * returned it.
+ */
 const repairDelivery: Delivery = { sync: true, timeoutMs: 4_000 };
 const ignored = (): void => {};
 
@@ -109,7 +115,12 @@ export class RegionRelay {
     return layout.regionOf(node) !== layout.region;
   }
 
-  /** Returns `undefined` unless this node is a replica or learner of an ordinary key, and is serving `placedBy`. */
+  /**
+   * Returns the key's other replicas and learners in this region. Returns `undefined` in any of these cases:
+   * - `placedBy` is 0, which means that no map is being served.
+   * - The key's bucket is linearizable or doesn't exist.
+   * - This node is neither a replica nor a learner of the key.
+   */
   #neighborsOf(recordKey: Uint8Array, placedBy: number): Neighbors | undefined {
     const { layout } = this.#deps;
     const { id } = layout.self;
@@ -123,7 +134,8 @@ export class RegionRelay {
   }
 
   #relay(call: CallOf<'relay'>, context: CallContext): PeerResponse | Promise<PeerResponse> {
-    // Keep the coordinator's map version. Under a newer one, a former replica could store the record after dropping the partition.
+    // Forward the record under the coordinator's map version. With a newer version, a former replica could
+    // accept the record after it has dropped the partition.
     const { placedBy } = context;
     const neighbors = this.#neighborsOf(call.key, placedBy);
     if (neighbors === undefined) throw new MalformedError('this node cannot relay writes to the key');

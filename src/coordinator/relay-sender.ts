@@ -2,8 +2,9 @@
  * The coordinator's side of a write to other regions: one call to a relay in each of them (`region-relay.ts`). The decisions are in
  * core/coordinator/relay-core.ts.
  *
- * A relay that no client waits for uses the background channel. If it fails or finds the window full, it leaves one hint, so a slow
- * or broken link never delays a request.
+ * If no client is waiting for a relay's response, the call uses the background channel. If that call fails or
+ * the `RelayWindow` is full, the coordinator stores one hint for the region. A slow or broken link therefore
+ * never delays such a write.
  */
 
 import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
@@ -38,19 +39,28 @@ export interface OutgoingWrite {
   readonly span: Span | undefined;
   /** Receives a replica's response, as if the replica had been called directly. It may be called twice for one replica. */
   responded(replica: NodeId, response: MergeResponse): void;
-  /** Stores a hint for a replica, which forwards the record to its region. */
+  /**
+   * Stores a hint for a replica. When that replica receives the hint, it forwards the record within its
+   * region.
+   */
   missed(replica: NodeId): void;
 }
 
-/** The bytes are half of what a peer accepts on its background channel, which leaves room for hints and anti-entropy. */
+/**
+ * `bytesMax` is half of what a peer accepts on its background channel. The other half is left for hints and
+ * anti-entropy.
+ */
 const backgroundLimits: RelayLimits = { callsMax: 4_096, bytesMax: 8 * 1024 * 1024, delayMsMax: 1_000 };
-/** Much longer than `delayMsMax`, because a relay that times out crosses the WAN again as a hint. Must be below `hintLateMs`. */
+/**
+ * This timeout is much longer than `delayMsMax`, because a write that times out has to cross the WAN again as
+ * a hint. It must be less than `hintLateMs`.
+ */
 const backgroundTimeoutMs = 4_000;
 
 export class RelaySender {
   readonly #deps: RelaySenderDependencies;
   readonly #windows = new Map<NodeId, RelayWindow>();
-  /** For each region, the response times of the relays that clients waited for. */
+  /** The relay response times for each region. Only calls that a client waited for are measured. */
   readonly #latencies = new Map<string, LatencyWindow>();
 
   constructor(dependencies: RelaySenderDependencies) {
@@ -137,7 +147,10 @@ export class RelayedWrite {
     this.#endsMs = dependencies.env.clock.monotonicMs() + write.timeoutMs;
   }
 
-  /** Returns true if the node is in another region, so that the caller must not send the record to it. */
+  /**
+   * Returns true if the node is in another region. This class delivers the record to such nodes, so the
+   * caller must not.
+   */
   covers(node: NodeId): boolean {
     const { region, regionOf } = this.#write.placed;
     return regionOf?.(node) !== region;
@@ -157,7 +170,10 @@ export class RelayedWrite {
       this.#sender.call(this.#write, route, (response) => this.#responded(route, response));
   }
 
-  /** Contacts the replicas that the level has come to depend on. Must be called whenever `core` has counted a response. */
+  /**
+   * Contacts remote replicas directly if the level can't be met without them. Call this method whenever
+   * `core` has counted a response.
+   */
   advance(): void {
     if (this.#hedge === undefined) return;
     const { core, span } = this.#write;
@@ -201,12 +217,13 @@ export class RelayedWrite {
     this.#direct = [...(this.#direct ?? []), route];
     for (const node of route.replicas) {
       if (core.stateOf(node) === 'held') continue;
-      // After a long pause of this process, the record could resurrect a key whose tombstone has been collected (ADR 16).
+      // Don't send the record after the timeout. If this process was paused for a long time, the record could
+      // resurrect a key whose tombstone has been collected (ADR 16).
       if (timeoutMs <= 0) {
         this.#write.responded(node, { kind: 'failed', reason: 'timed-out' });
         continue;
       }
-      // Use the data channel if the level may still come to depend on this replica.
+      // Use the data channel if this replica's response may still be needed to meet the level.
       peerReplicaOn(this.#deps.peers, node, this.#hedge !== undefined, span).merge(
         recordKey,
         bytes,

@@ -8,9 +8,9 @@ import type { Span } from '../observe/tracing/span.ts';
 export interface RepairKey {
   readonly bucket: Bucket;
   readonly recordKey: Uint8Array;
-  /** A local level, if the repair is limited to that level's local set. */
+  /** If set, the repair covers only the local replicas for this consistency level. */
   readonly local?: Strength | undefined;
-  /** The span of the operation that asked for the repair, if it is sampled. */
+  /** The span of the operation that requested the repair. It is set only if that operation is sampled. */
   readonly span?: Span | undefined;
 }
 
@@ -32,7 +32,10 @@ export class RepairBacklog {
     return this.#waiting.size + this.#running.size;
   }
 
-  /** Drops the key if the backlog is full or the key is being repaired. The next read detects any remaining divergence. */
+  /**
+   * Queues a key for repair. The key is dropped if the backlog is full or the key is already being repaired.
+   * The next read detects any remaining divergence.
+   */
   add(key: RepairKey): void {
     const name = mapKeyOf(key.recordKey);
     if (this.#running.has(name) || this.#waiting.size >= this.#waitingMax) return;

@@ -117,7 +117,10 @@ export interface ReplicaClient {
     done: (response: FindResponse) => void,
     placedBy: number,
   ): void;
-  /** Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded `OperationResult`. `region` is that of `Strength`. */
+  /**
+   * Forwards a `kindred.v1.Operation` for the node to coordinate. The response is an encoded
+   * `OperationResult`. `region` is the region of the node that the client called (see `Strength`).
+   */
   forward(
     operation: Uint8Array,
     timeoutMs: number,
@@ -219,7 +222,6 @@ export interface PreferenceListsDependencies {
   readonly health: PeerHealth;
 }
 
-/** The placement of a key. */
 export interface Placed extends ReplicaSets {
   readonly partition: PartitionId;
   /** See `PartitionOwners` for this field and the next two. */
@@ -230,7 +232,10 @@ export interface Placed extends ReplicaSets {
   readonly layoutVersion: number;
 }
 
-/** Returns the replicas that may coordinate a write. At a local level, they come from the local set of the request's region. */
+/**
+ * Returns the replicas that may coordinate a write. At a local level, only the replicas that are local to the
+ * request's region qualify (see `localSetOf`).
+ */
 export function coordinatorsOf(
   { coordinatingReplicas, regionOf, region }: Placed,
   strength: Strength,
@@ -302,8 +307,9 @@ export class PreferenceLists {
   }
 
   /**
-   * Returns the available nodes that follow the replicas in the preference list, excluding this node. The result has up to twice as
-   * many nodes as there are replicas in each region, because some nodes may be unable to store a hint.
+   * Returns the available nodes that follow the replicas in the preference list, excluding this node. The
+   * result has up to two nodes per replica, from that replica's region, because some nodes may be unable to
+   * store a hint.
    */
   fallbacks({ partition, homes: replicas, regionOf }: Placed, ownerClass: OwnerClass): readonly NodeId[] {
     const { self, health, layout } = this.#deps;

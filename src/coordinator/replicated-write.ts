@@ -71,7 +71,7 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
   readonly replica: CoordinatingReplica;
   readonly hints: LeftHints;
   readonly repairs: Repairs;
-  /** Without it, replicas in other regions are called directly. */
+  /** Sends writes to other regions. If it is absent, replicas in other regions are called directly. */
   readonly relays?: RelaySender | undefined;
   /** The writes that are waiting for the local disk. */
   readonly storing: SharedWait<ReplicatedWrite>;
@@ -204,9 +204,10 @@ export class ReplicatedWrite {
   }
 
   /**
-   * Catches up with the other replicas and retries the write. A corrupt local record is replaced with their records, so data that
-   * only this replica had is lost. The old record's epochs are never reused. If too few replicas respond, the record stays corrupt,
-   * because their records might lack acknowledged writes. The write starts from an empty record only if none of them has a record.
+   * Catches up with the other replicas and retries the write. A corrupt local record is replaced with their
+   * records, so data that only this replica had is lost. The old record's epochs are never reused. If too few
+   * replicas respond, the record stays corrupt, because their records might lack acknowledged writes. The
+   * write starts from an empty record only if none of the responding replicas has a record.
    */
   async #catchUp(isBehind: boolean): Promise<void> {
     this.#state = 'waiting';
