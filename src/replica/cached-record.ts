@@ -32,8 +32,8 @@ export class CachedRecord {
   /** The decoded record, whose values alias the stored bytes. Throws MalformedError. */
   get decoded(): VersionedRecord {
     const decoded = this.decodedOnce();
-    // Cache only small results. Decoded siblings, clocks and sets are many times larger than their encoding, and the cache's size
-    // limit allows a fixed amount for them.
+    // Cache only small results. Decoded siblings, clocks and sets are many times larger than their encoding,
+    // and the cache's size limit allows only a fixed amount of memory for each decoded record.
     const { versions, clock, state } = decoded;
     const isSmall = versions.length <= 1 && clock.length <= clockKeptMax;
     if (isSmall && (state === undefined || sizeOf(state.fields) <= membersKeptMax)) this.#decoded = decoded;

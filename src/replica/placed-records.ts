@@ -70,7 +70,10 @@ export class PlacedRecords {
     return this.#deps.replica.readDisk(this.place(recordKey));
   }
 
-  /** Returns the key's record, including pending changes, or `undefined` if it is absent or corrupt. Throws like `read`. */
+  /**
+   * Returns the key's record, including pending changes, or `undefined` if it is absent or corrupt. Throws
+   * the same errors as `read`.
+   */
   newest(recordKey: Uint8Array): Uint8Array | undefined {
     const newest = this.#deps.replica.pending.newest(this.place(recordKey));
     return newest.kind === 'found' ? newest.bytes : undefined;

@@ -2,8 +2,9 @@
  * Caches stored records, and tracks each key's latest pending change. A hit saves an engine read and a checksum.
  * src/replica/pending-records.ts keeps the cache consistent with the disk.
  *
- * Records are kept as bytes in a `FlatMap`, and a hit returns a copy. Two kinds of records are kept as objects: large records,
- * which would be expensive to copy, and a few hot records, which would be decoded and hashed over and over.
+ * Most records are kept as bytes in a `FlatMap`, and a hit returns a copy. Large records are kept as objects
+ * instead, because they are expensive to copy. A few hot records are also kept as objects, to avoid decoding
+ * and hashing them repeatedly.
  *
  * Eviction is first in, first out, with a second chance for records that have been used (CLOCK: Corbató, 1968).
  */
@@ -19,9 +20,12 @@ import { CachedRecord } from './cached-record.ts';
 const flatRecordBytesMax = 4 * 1024;
 /** An upper bound on the heap memory of a `CachedRecord` with its digest and decoded form. */
 const objectBytes = 4 * 1024;
-/** A record is hot if two hits on it are at most this many lookups apart, with no write in between. */
+/** A record becomes hot if it is hit twice within this many cache lookups, with no write to it in between. */
 const hotLookupsMax = 256;
-/** The limits on the memory of the hot records, in bytes and as a share of the cache. */
+/**
+ * Two limits on the memory used by hot records: a number of bytes and a fraction of the cache. The lower one
+ * applies.
+ */
 const hotBytesMax = 4 * 2 ** 20;
 const hotShareMax = 1 / 16;
 /** The maximum number of second chances per insertion. It bounds the pause when every cached record has been used. */
@@ -33,7 +37,10 @@ const shareMax = 1 / 32;
 /** The allowance for an entry's overhead when a record is checked against `shareMax`. */
 const entryBytesMax = 512;
 
-/** Each entry has one number. It is the lookup count at the entry's last hit, or one of the two values below. */
+/**
+ * The index of each entry's only numeric field. The field holds the cache's lookup count at the entry's last
+ * hit, or one of the markers `unused` and `overwritten`.
+ */
 const lastHit = 0;
 const unused = 0;
 const overwritten = Number.NEGATIVE_INFINITY;
@@ -55,7 +62,7 @@ export interface PendingChange {
   readonly stored: Promise<void>;
 }
 
-/** Records that are kept as objects, by entry. */
+/** The records that are kept as objects, keyed by their `FlatMap` entry number. */
 class RecordObjects {
   readonly #records = new Map<number, CachedRecord>();
   bytes = 0;
@@ -79,9 +86,10 @@ class RecordObjects {
 }
 
 /**
- * A record of up to 4 KiB takes 24 bytes plus its record key and its encoding, each rounded up to a multiple of 8. The index adds 16
- * to 32 bytes. For a 100-byte value, that is about 260 bytes, all outside the JavaScript heap. A larger or hot record counts 4 KiB
- * more for its objects. `bytes` includes all of this and any unused space, and never exceeds the limit.
+ * A record of up to 4 KiB takes 24 bytes plus its record key and its encoding, each rounded up to a multiple
+ * of 8. The index adds 16 to 32 bytes. For a 100-byte value, that is about 260 bytes, all outside the
+ * JavaScript heap. A large or hot record is charged an extra 4 KiB for its heap objects. `bytes` includes all
+ * of this and any unused space, and never exceeds the limit.
  */
 export class RecordCache {
   readonly #bytesMax: number;
@@ -105,7 +113,7 @@ export class RecordCache {
     this.#entries = new FlatMap({ numbers: 1, chunkBytes, nameOf });
   }
 
-  /** The memory that the cached records take. It excludes pending changes, which can't be evicted. */
+  /** The memory used by cached records. It excludes pending changes, which can't be evicted. */
   get bytes(): number {
     return this.#entries.bytes + this.#large.bytes + this.#hot.bytes;
   }
@@ -120,7 +128,10 @@ export class RecordCache {
     return { found: this.#found, missed: this.#missed };
   }
 
-  /** Returns the key's latest pending change, or else its cached record. Copy a small record's bytes to keep them for long. */
+  /**
+   * Returns the key's latest pending change if there is one, and otherwise its cached record. A small
+   * record's bytes may be in a shared slab, so copy them before keeping them for a long time.
+   */
   get(recordKey: Uint8Array): PendingChange | CachedRecord | undefined {
     // Fault injection point. Safe because the disk holds the same record.
     if (this.#misses()) this.evict(recordKey);
@@ -143,7 +154,8 @@ export class RecordCache {
   #keepHot(entry: number, bytes: Uint8Array): CachedRecord {
     const bytesMax = Math.min(hotBytesMax, this.#bytesMax * hotShareMax) - objectBytes - bytes.length;
     if (bytesMax < 0) return new CachedRecord(bytes);
-    // Start over instead of tracking which record is the coldest. The records that are still hot return at their next hit.
+    // Drop all hot records instead of tracking which one is the coldest. A record that is still hot is added
+    // again on its next hit.
     if (this.#hot.bytes > bytesMax) this.#hot = new RecordObjects();
     const record = new CachedRecord(new Uint8Array(bytes));
     this.#hot.add(entry, record);
@@ -168,7 +180,9 @@ export class RecordCache {
     const entry = entries.add(recordKey, undefined, isSmall ? bytes : undefined);
     entries.setNumber(entry, lastHit, known === noEntry ? unused : overwritten);
     if (!isSmall) {
-      // A view would retain its whole buffer. A record from the disk has a buffer of its own, with a checksum after the record.
+      // If `bytes` is a view of a much larger buffer, copy it, because caching the view would retain the
+      // whole buffer. A record that was read from disk needs no copy, because its buffer holds only the
+      // record and a checksum.
       const isView = bytes.buffer.byteLength - bytes.length > entryBytesMax;
       this.#large.add(entry, new CachedRecord(isView ? new Uint8Array(bytes) : bytes));
     }
@@ -231,7 +245,8 @@ export class RecordCache {
 
   #makeRoom(): void {
     const entries = this.#entries;
-    // A second chance moves the entry, which would hide it from a scan.
+    // Give no second chances while `forget` is running. A second chance moves the entry, so `forget` could
+    // miss it.
     let chances = this.#scans === 0 ? secondChancesMax : 0;
     while (this.#isOverLimit()) {
       const entry = entries.oldest();

@@ -234,7 +234,10 @@ export class Replica {
     }
   }
 
-  /** Compacts the stored record's vector clock if possible. Skips the fsync, since it can be redone. Rejects with EngineError. */
+  /**
+   * Compacts the stored record's vector clock if possible. The write isn't fsynced, because the compaction
+   * can be redone after a crash. Rejects with EngineError.
+   */
   async closeEpochs(key: PlacedKey): Promise<void> {
     const current = this.#pending.current(key.partition, key.recordKey);
     if (current.kind !== 'found') return;

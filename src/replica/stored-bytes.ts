@@ -44,7 +44,10 @@ const microsPerSecond = 1_000_000;
 const slotsPerTtl = 1_024;
 /** The slot length for a value whose TTL is unknown (see `Death.ttlMicros`). */
 const slotMicrosDefault = 16 * microsPerSecond;
-/** A bucket is recounted after a larger backward step of the wall clock, because expired values may be live again. */
+/**
+ * If the wall clock jumps back by more than this, the bucket is recounted, because expired values may be live
+ * again.
+ */
 const stepBackMicrosMax = 10 * microsPerSecond;
 
 type Expiry = Pick<Death, 'expiresAtMicros' | 'ttlMicros'>;
@@ -212,7 +215,7 @@ function sizeOf(recordKey: Uint8Array, record: Uint8Array): number {
 
 /** A sum of record sizes that excludes deleted records, and drops each expiring record shortly after it expires. */
 class ExpiringBytes {
-  /** The end of the latest slot that was left out as expired. */
+  /** The end time of the latest slot whose records were excluded from the total because they had expired. */
   expiredUntilMicros = 0;
   #total = 0;
   /** The number of bytes that expire in each slot, keyed by the slot's end time in microseconds since 1970. */
