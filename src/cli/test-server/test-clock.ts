@@ -36,8 +36,8 @@ export class TestClock implements Clock {
       return { error: 'invalid request: send one JSON object per line, such as {"advanceMs":60000}' };
     if (typeof advanceMs !== 'number' || advanceMs < 0)
       return { error: 'advanceMs must be a number of milliseconds, 0 or greater' };
-    // A replica underestimates the age of a linearizable key by a millisecond. Without the extra millisecond, such a key could
-    // outlive an advance by exactly its TTL.
+    // Add one millisecond, because a replica underestimates the age of a linearizable key by that much.
+    // Otherwise, a test could advance the clock by exactly a key's TTL and find that the key hasn't expired.
     const skippedMs = this.#skippedMs + Math.ceil(advanceMs) + 1;
     if (skippedMs > skippedMsMax)
       return { error: 'advanceMs is too large: the clock can advance by at most 100 years in total' };
