@@ -139,7 +139,9 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       // The old disk is restored.
       const copied = { replicaId: 3, formerReplicaId: 1, openedAtMark: 9_500, generation: 300 };
       expect(await takesOver(copied, before, responding(before))).toBe(true);
-      // The order of processes on one store is certain, so the response must come from a half-open connection.
+      // Both processes used the same store, so their watermarks prove which one is newer. The older process
+      // must not take over, even if it seems to respond at the address. That response can only come from a
+      // half-open connection.
       const later = { ...before, openedAtMark: 9_900 };
       expect(await takesOver(later, before, responding(before))).toBe(false);
     });

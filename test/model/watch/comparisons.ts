@@ -28,7 +28,11 @@ export class Exchanges {
     this.#world = world;
   }
 
-  /** `settles` is true if a watch is waiting for the peer to hold everything that this replica has. */
+  /**
+   * Starts an exchange between two replicas. Pass `settles` if a watch needs proof that `peer` has all the
+   * changes in the log of `own`. The exchange then flushes `own` first, and records the end of its log as
+   * `heldTo`.
+   */
   begin(own: Replica, peer: Replica, settles = false): void {
     const { bug, now } = this.#world;
     if (own === peer || !own.isUp || !peer.isUp || this.#all.some((other) => other.own === own)) return;
