@@ -10,25 +10,35 @@ import { nodeStateMessage } from '../api/admin/topology-service.ts';
 import type { Config } from '../config/config.ts';
 import type { NodeId } from '../core/identity.ts';
 import { ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import { type MemberCounters, MemberHealth, type PeerView } from '../gen/kindred/v1/diagnostic.ts';
+import {
+  type GetClusterHealthRequest,
+  type MemberCounters,
+  MemberHealth,
+  type PeerView,
+  type TrafficSample,
+} from '../gen/kindred/v1/diagnostic.ts';
 import { durationOfMs, timestampOf } from '../grpc-server/protobuf-time.ts';
+import { TrafficHistory } from '../observe/traffic-history.ts';
 import { type RequestFailure, request } from '../peer-link/peer-request.ts';
 import type { PeerCallHandlers } from '../peer-link/served-calls.ts';
+import { BucketSampler } from '../scan/bucket-sampler.ts';
 import { DiskUsage } from './disk-usage.ts';
 import { viewOfNode } from './node-view.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
 export class MemberHealthSource implements HealthSource {
   readonly calls: Required<Pick<PeerCallHandlers, 'readHealth'>> = {
-    readHealth: async ({ nodeIds }) => ({
+    readHealth: async (asked) => ({
       $case: 'memberHealth',
-      value: MemberHealth.encode(await this.#own(nodeIds)).finish(),
+      value: MemberHealth.encode(await this.#own(asked)).finish(),
     }),
   };
   readonly #parts: NodeParts;
   readonly #config: Config;
   readonly #snapshot: () => NodeSnapshot;
   readonly #disk: DiskUsage;
+  readonly #history: TrafficHistory;
+  readonly #buckets: BucketSampler;
   readonly #startedMs: number;
 
   constructor(parts: NodeParts, config: Config, snapshot: () => NodeSnapshot) {
@@ -37,26 +47,39 @@ export class MemberHealthSource implements HealthSource {
     this.#snapshot = snapshot;
     this.#disk = new DiskUsage(parts, config.storage.engine === 'memory' ? undefined : config.storage.path);
     this.#startedMs = parts.env.clock.monotonicMs();
+    this.#history = new TrafficHistory(parts.metrics.clientOperations);
+    parts.background.onMeasurement((nowMs) => this.#history.observe(Math.floor(nowMs - this.#startedMs)));
+    this.#buckets = new BucketSampler({
+      ...parts,
+      records: parts.store.records,
+      throttle: parts.background.throttle('scan'),
+      isSyncing: (ownerClass) => parts.emptyStore.rejects(ownerClass),
+    });
+  }
+
+  /** Resolves when no report is reading the store. */
+  stop(): Promise<void> {
+    return this.#buckets.stop();
   }
 
   memberIds(): readonly NodeId[] {
     return this.#parts.layout.members.map(({ id }) => id);
   }
 
-  async of(member: NodeId, asked: readonly string[], timeoutMs: number): Promise<MemberHealth> {
+  async of(member: NodeId, asked: GetClusterHealthRequest, timeoutMs: number): Promise<MemberHealth> {
     if (member === this.#config.node) return await this.#own(asked);
     const { peers } = this.#parts;
     if (!peers.isUp(member)) {
       const { reason } = viewOfNode(this.#parts, this.#config, member);
       return healthError(member, status.UNAVAILABLE, `${member} is down or unreachable: ${reason}`);
     }
-    const outcome = await request(peers.link(member), 'readHealth', { nodeIds: [...asked] }, { timeoutMs });
+    const outcome = await request(peers.link(member), 'readHealth', asked, { timeoutMs });
     return outcome.kind === 'reply'
       ? MemberHealth.decode(outcome.value)
       : failedHealth(member, outcome, timeoutMs);
   }
 
-  async #own(asked: readonly string[]): Promise<MemberHealth> {
+  async #own(asked: GetClusterHealthRequest): Promise<MemberHealth> {
     const disk = await this.#disk.read();
     const { env, metrics, hotSpots, startedAtMicros } = this.#parts;
     const { gauges, alarms, regionStatus } = this.#snapshot();
@@ -68,7 +91,7 @@ export class MemberHealthSource implements HealthSource {
       uptime: durationOfMs(Math.floor(nowMs - this.#startedMs)),
       gauges: wholeGauges(gauges),
       alarms: alarms.map(({ problem, remedy, peer = '' }) => ({ problem, remedy, peerId: peer })),
-      peers: this.#peerViews(asked, nowMs),
+      peers: this.#peerViews(asked.nodeIds, nowMs),
       counters: countersOf(this.#parts),
       latency: metrics.clientOperations.latency.buckets().map(({ bound, count }) => ({
         upperBound: bound === undefined ? undefined : durationOfMs(bound * 1000),
@@ -76,8 +99,17 @@ export class MemberHealthSource implements HealthSource {
       })),
       hotSpots: hotSpotsResponse(hotSpots, { limit: 0 }, nowMs),
       regionStatus,
+      history: asked.includeHistory ? { samples: this.#trafficSamples() } : undefined,
+      bucketUsage: asked.includeBucketUsage ? this.#buckets.read() : undefined,
       ...disk,
     };
+  }
+
+  #trafficSamples(): TrafficSample[] {
+    return this.#history.samples.map(({ uptimeMs, ...totals }) => ({
+      ...totals,
+      uptime: durationOfMs(uptimeMs),
+    }));
   }
 
   #peerViews(asked: readonly string[], nowMs: number): PeerView[] {

@@ -55,10 +55,12 @@ export function shownPhi(phi: number): number {
   return phi < 1e-6 ? 0 : phi;
 }
 
-export function addressesOfNode(layout: ClusterLayout, node: NodeId): NodeAddresses {
-  const { host, clientPort, peerPort } = layout.member(node);
+export function addressesOfNode(layout: ClusterLayout, { http, tls }: Config, node: NodeId): NodeAddresses {
+  const { host, clientPort, peerPort, httpPort } = layout.member(node);
   const name = host.includes(':') ? `[${host}]` : host;
-  return { client: `${name}:${clientPort}`, peer: `${name}:${peerPort}` };
+  const scheme = tls.clients === 'off' ? 'http' : 'https';
+  const consoleUrl = http.console ? `${scheme}://${name}:${httpPort}/console/` : undefined;
+  return { client: `${name}:${clientPort}`, peer: `${name}:${peerPort}`, consoleUrl };
 }
 
 /**

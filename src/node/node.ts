@@ -228,6 +228,7 @@ export class Node {
 
   async #close(deadlineMs: number): Promise<void> {
     await this.#services.stop(() => this.#drain(deadlineMs));
+    await this.#health.stop();
     await this.#http?.close();
     await this.#parts.store.close().finally(() => stopFoundation(this.#parts));
   }

@@ -50,6 +50,7 @@ export class BackgroundWork implements BackgroundService {
   readonly #options: BackgroundWorkOptions;
   readonly #governor: BackgroundGovernor;
   readonly #throttles: Readonly<Record<BackgroundClass, ClassThrottle>>;
+  readonly #listeners: ((nowMs: number) => void)[] = [];
   #timer: Timer | undefined;
   #arrival: ArrivalTime;
   #measuredMs: number;
@@ -86,6 +87,11 @@ export class BackgroundWork implements BackgroundService {
   stop(): void {
     this.#timer?.cancel();
     for (const throttle of Object.values(this.#throttles)) throttle.stop();
+  }
+
+  /** Calls `listener` with the monotonic time after each load measurement, so that other statistics can share the timer. */
+  onMeasurement(listener: (nowMs: number) => void): void {
+    this.#listeners.push(listener);
   }
 
   throttle(kind: BackgroundClass): Throttle {
@@ -129,6 +135,7 @@ export class BackgroundWork implements BackgroundService {
       nowMs,
     );
     for (const kind of backgroundClasses) this.#throttles[kind].setShare(shares[kind]);
+    for (const listener of this.#listeners) listener(nowMs);
   }
 }
 

@@ -11,6 +11,7 @@ import { quickFlags, RealCluster, type RealNode } from '../support/clusters/real
 const patiently = { timeout: 120_000, interval: 100 };
 const slow = { tags: 'slow' };
 const atAll = { strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ALL } } as const;
+const everything = { includeHistory: true, includeBucketUsage: true };
 const keyOf = (name: string) => ({ key: Buffer.from(name) });
 
 let cluster: RealCluster;
@@ -88,6 +89,23 @@ test('counts each client operation once, ignores polls and scans, and does not c
   expect(others.map(({ counters }) => counters)).toMatchObject([idle, idle, idle]);
 });
 
+test('reports the history and the live keys of each bucket, but only on request', async () => {
+  expect(await health('n1')).toMatchObject([{ history: undefined, bucketUsage: undefined }]);
+  const { context } = await n1.keyValue.get({ key: keyOf('k1') });
+  await n1.keyValue.delete({
+    key: keyOf('k1'),
+    causality: { $case: 'context', value: context },
+    options: atAll,
+  });
+  const totals = async () => {
+    const { members } = await n4.diagnostics.getClusterHealth(everything);
+    const samples = members.flatMap(({ bucketUsage }) => bucketUsage?.samples ?? []);
+    const sum = (field: 'keys' | 'fraction') => samples.reduce((total, sample) => total + sample[field], 0);
+    return { keys: sum('keys'), fraction: sum('fraction'), first: members[0]?.history?.samples[0] };
+  };
+  await expect.poll(totals, patiently).toMatchObject({ keys: 19, fraction: 1, first: { errors: 0 } });
+});
+
 test('a paused member gets an error entry', slow, async () => {
   n4.signal('SIGSTOP');
   const members = await health('n1', 'n4').finally(() => n4.signal('SIGCONT'));
@@ -140,4 +158,18 @@ test('a member on release 0.2.0 gets a clear error, and keeps serving requests',
     .toMatchObject({ code: status.UNIMPLEMENTED, message: expect.stringContaining('upgrade n2') });
   await current.keyValue.put({ key: keyOf('k'), value: {}, options: atAll });
   expect(earlier.log + current.log).not.toMatch(/malformed|invalid frame/);
+});
+
+test('a member on release 0.3.0 reports its health without a history or bucket usage', slow, async () => {
+  await using mixed = await RealCluster.plan({ nodes: 2, engine: 'memory', flags: quickFlags });
+  const [current, earlier] = mixed.nodes as [RealNode, RealNode];
+  earlier.runsFrom(await checkoutOfRelease(releaseCommits['0.3.0']));
+  for (const node of mixed.nodes) node.start();
+  await mixed.ready();
+  await expect
+    .poll(async () => (await current.diagnostics.getClusterHealth(everything)).members, patiently)
+    .toMatchObject([
+      { bucketUsage: { samples: [{ bucket: 'default' }] } },
+      { error: undefined, history: undefined, bucketUsage: undefined },
+    ]);
 });

@@ -11,8 +11,8 @@ import {
 
 export interface HealthSource {
   memberIds(): readonly NodeId[];
-  /** Returns a member's health, including its view of `asked`. A member that doesn't respond in time yields an error entry. */
-  of(member: NodeId, asked: readonly string[], timeoutMs: number): Promise<MemberHealth>;
+  /** Returns a member's health, including its view of `asked.nodeIds`. A member that doesn't respond in time yields an error entry. */
+  of(member: NodeId, asked: GetClusterHealthRequest, timeoutMs: number): Promise<MemberHealth>;
 }
 
 const membersMax = 100;
@@ -24,7 +24,7 @@ const deadlineShare = 0.8;
 export async function clusterHealth(
   self: NodeId,
   source: HealthSource,
-  { nodeIds }: GetClusterHealthRequest,
+  { nodeIds, ...included }: GetClusterHealthRequest,
   leftMs: number,
 ): Promise<GetClusterHealthResponse> {
   if (nodeIds.length > membersMax)
@@ -36,7 +36,7 @@ export async function clusterHealth(
   const timeoutMs = Math.max(1, Math.min(memberWaitMs, leftMs * deadlineShare));
   const entries = ids.map(async (id) =>
     asked.includes(id)
-      ? await source.of(id as NodeId, asked, timeoutMs)
+      ? await source.of(id as NodeId, { ...included, nodeIds: asked }, timeoutMs)
       : healthError(id, status.NOT_FOUND, 'the cluster has no member with this ID'),
   );
   return { nodeId: self, members: await Promise.all(entries) };

@@ -52,6 +52,8 @@ export interface NodeView {
 export interface NodeAddresses {
   readonly client: string;
   readonly peer: string;
+  /** See `Node.console_url`. */
+  readonly consoleUrl?: string | undefined;
 }
 
 export interface TopologyDependencies {
@@ -236,6 +238,7 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
     upSince: view.upSinceMicros === undefined ? undefined : timestampOf(view.upSinceMicros),
     weight: member.weight,
     peerAddress: addresses.peer,
+    consoleUrl: addresses.consoleUrl,
     phi: view.phi,
     lastHeartbeatAgo:
       view.lastHeartbeatAgoMs === undefined ? undefined : durationOfMs(view.lastHeartbeatAgoMs),

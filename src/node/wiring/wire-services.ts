@@ -39,7 +39,7 @@ export function wireServices(
     viewOf: (node: NodeId) => viewOfNode(parts, config, node),
     onViewChange: (listener: () => void) => parts.peers.onViewChange(listener),
     timers: env.timers,
-    addressesOf: (node: NodeId) => addressesOfNode(layout, node),
+    addressesOf: (node: NodeId) => addressesOfNode(layout, config, node),
   };
   const services = [
     keyValue.service,

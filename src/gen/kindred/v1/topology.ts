@@ -139,6 +139,11 @@ export interface Node {
   stateReason: string;
   /** A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored. */
   incarnation: number;
+  /**
+   * The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
+   * It is unset if the responding node doesn't serve the console.
+   */
+  consoleUrl?: string | undefined;
 }
 
 /** The nodes of a cluster. */
@@ -312,6 +317,7 @@ function createBaseNode(): Node {
     lastHeartbeatAgo: undefined,
     stateReason: "",
     incarnation: 0,
+    consoleUrl: undefined,
   };
 }
 
@@ -364,6 +370,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.incarnation !== 0) {
       writer.uint32(128).uint64(message.incarnation);
+    }
+    if (message.consoleUrl !== undefined) {
+      writer.uint32(138).string(message.consoleUrl);
     }
     return writer;
   },
@@ -509,6 +518,14 @@ export const Node: MessageFns<Node> = {
             message.incarnation = longToNumber(reader.uint64());
             continue;
           }
+          case 17: {
+            if (tag !== 138) {
+              break;
+            }
+
+            message.consoleUrl = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -563,6 +580,11 @@ export const Node: MessageFns<Node> = {
         ? globalThis.String(object.state_reason)
         : "",
       incarnation: isSet(object.incarnation) ? globalThis.Number(object.incarnation) : 0,
+      consoleUrl: isSet(object.consoleUrl)
+        ? globalThis.String(object.consoleUrl)
+        : isSet(object.console_url)
+        ? globalThis.String(object.console_url)
+        : undefined,
     };
   },
 
@@ -616,6 +638,9 @@ export const Node: MessageFns<Node> = {
     if (message.incarnation !== 0) {
       obj.incarnation = Math.round(message.incarnation);
     }
+    if (message.consoleUrl !== undefined) {
+      obj.consoleUrl = message.consoleUrl;
+    }
     return obj;
   },
 
@@ -646,6 +671,7 @@ export const Node: MessageFns<Node> = {
       : undefined;
     message.stateReason = object.stateReason ?? "";
     message.incarnation = object.incarnation ?? 0;
+    message.consoleUrl = object.consoleUrl ?? undefined;
     return message;
   },
 };

@@ -392,9 +392,14 @@ type GetClusterHealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
 	// 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
-	NodeIds       []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NodeIds []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
+	// Whether to include `MemberHealth.history`. Default: false.
+	IncludeHistory *bool `protobuf:"varint,2,opt,name=include_history,json=includeHistory,proto3,oneof" json:"include_history,omitempty"`
+	// Whether to include `MemberHealth.bucket_usage`. The members read a sample of each bucket from disk, so don't set
+	// this field in regular polls. Default: false.
+	IncludeBucketUsage *bool `protobuf:"varint,3,opt,name=include_bucket_usage,json=includeBucketUsage,proto3,oneof" json:"include_bucket_usage,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetClusterHealthRequest) Reset() {
@@ -432,6 +437,20 @@ func (x *GetClusterHealthRequest) GetNodeIds() []string {
 		return x.NodeIds
 	}
 	return nil
+}
+
+func (x *GetClusterHealthRequest) GetIncludeHistory() bool {
+	if x != nil && x.IncludeHistory != nil {
+		return *x.IncludeHistory
+	}
+	return false
+}
+
+func (x *GetClusterHealthRequest) GetIncludeBucketUsage() bool {
+	if x != nil && x.IncludeBucketUsage != nil {
+		return *x.IncludeBucketUsage
+	}
+	return false
 }
 
 // The health of the members.
@@ -521,7 +540,11 @@ type MemberHealth struct {
 	// The approximate size of the stored data. The member measures it at most every ten seconds.
 	DataBytes uint64 `protobuf:"varint,13,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
 	// The member's region and replication lag. It is unset if the cluster has no regions.
-	RegionStatus  *RegionStatus `protobuf:"bytes,14,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
+	RegionStatus *RegionStatus `protobuf:"bytes,14,opt,name=region_status,json=regionStatus,proto3,oneof" json:"region_status,omitempty"`
+	// The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later.
+	History *TrafficHistory `protobuf:"bytes,15,opt,name=history,proto3,oneof" json:"history,omitempty"`
+	// The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later.
+	BucketUsage   *BucketUsage `protobuf:"bytes,16,opt,name=bucket_usage,json=bucketUsage,proto3,oneof" json:"bucket_usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -654,6 +677,287 @@ func (x *MemberHealth) GetRegionStatus() *RegionStatus {
 	return nil
 }
 
+func (x *MemberHealth) GetHistory() *TrafficHistory {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *MemberHealth) GetBucketUsage() *BucketUsage {
+	if x != nil {
+		return x.BucketUsage
+	}
+	return nil
+}
+
+// A member's traffic over the last 15 minutes. The member keeps it in memory, so a restart clears it.
+type TrafficHistory struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One sample for every five seconds, oldest first.
+	Samples       []*TrafficSample `protobuf:"bytes,1,rep,name=samples,proto3" json:"samples,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficHistory) Reset() {
+	*x = TrafficHistory{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficHistory) ProtoMessage() {}
+
+func (x *TrafficHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficHistory.ProtoReflect.Descriptor instead.
+func (*TrafficHistory) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TrafficHistory) GetSamples() []*TrafficSample {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
+// The totals of a member at one point in time.
+type TrafficSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long the member had been running.
+	Uptime *durationpb.Duration `protobuf:"bytes,1,opt,name=uptime,proto3" json:"uptime,omitempty"`
+	// The value of `MemberCounters.reads`.
+	Reads uint64 `protobuf:"varint,2,opt,name=reads,proto3" json:"reads,omitempty"`
+	// The value of `MemberCounters.writes`.
+	Writes uint64 `protobuf:"varint,3,opt,name=writes,proto3" json:"writes,omitempty"`
+	// The value of `MemberCounters.errors`.
+	Errors uint64 `protobuf:"varint,4,opt,name=errors,proto3" json:"errors,omitempty"`
+	// The count of each bucket of `MemberHealth.latency`, in the same order.
+	LatencyCounts []uint64 `protobuf:"varint,5,rep,packed,name=latency_counts,json=latencyCounts,proto3" json:"latency_counts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrafficSample) Reset() {
+	*x = TrafficSample{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrafficSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrafficSample) ProtoMessage() {}
+
+func (x *TrafficSample) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrafficSample.ProtoReflect.Descriptor instead.
+func (*TrafficSample) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TrafficSample) GetUptime() *durationpb.Duration {
+	if x != nil {
+		return x.Uptime
+	}
+	return nil
+}
+
+func (x *TrafficSample) GetReads() uint64 {
+	if x != nil {
+		return x.Reads
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetWrites() uint64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetErrors() uint64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *TrafficSample) GetLatencyCounts() []uint64 {
+	if x != nil {
+		return x.LatencyCounts
+	}
+	return nil
+}
+
+// The keys that a member found in the partitions for which it is the first replica. The member counts in the
+// background, and reuses the result for ten seconds.
+type BucketUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second.
+	IsCounting bool `protobuf:"varint,1,opt,name=is_counting,json=isCounting,proto3" json:"is_counting,omitempty"`
+	// One sample for each bucket that the member could read.
+	Samples       []*BucketSample `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BucketUsage) Reset() {
+	*x = BucketUsage{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BucketUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BucketUsage) ProtoMessage() {}
+
+func (x *BucketUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BucketUsage.ProtoReflect.Descriptor instead.
+func (*BucketUsage) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *BucketUsage) GetIsCounting() bool {
+	if x != nil {
+		return x.IsCounting
+	}
+	return false
+}
+
+func (x *BucketUsage) GetSamples() []*BucketSample {
+	if x != nil {
+		return x.Samples
+	}
+	return nil
+}
+
+// The live keys in some partitions of a bucket. To estimate the size of the bucket, add up the samples of all members,
+// and divide the keys and bytes by the total `fraction`.
+type BucketSample struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the bucket.
+	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
+	// The fraction of all partitions that the sample covers, from 0 to 1.
+	Fraction float64 `protobuf:"fixed64,2,opt,name=fraction,proto3" json:"fraction,omitempty"`
+	// The number of keys, excluding deleted and expired keys.
+	Keys uint64 `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
+	// The uncompressed size of one replica of those keys, including their names, siblings and metadata.
+	Bytes uint64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Whether the partitions were too large to sample. If so, `keys` and `bytes` are only lower bounds.
+	IsTruncated   bool `protobuf:"varint,5,opt,name=is_truncated,json=isTruncated,proto3" json:"is_truncated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BucketSample) Reset() {
+	*x = BucketSample{}
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BucketSample) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BucketSample) ProtoMessage() {}
+
+func (x *BucketSample) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BucketSample.ProtoReflect.Descriptor instead.
+func (*BucketSample) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *BucketSample) GetBucket() string {
+	if x != nil {
+		return x.Bucket
+	}
+	return ""
+}
+
+func (x *BucketSample) GetFraction() float64 {
+	if x != nil {
+		return x.Fraction
+	}
+	return 0
+}
+
+func (x *BucketSample) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *BucketSample) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *BucketSample) GetIsTruncated() bool {
+	if x != nil {
+		return x.IsTruncated
+	}
+	return false
+}
+
 // A problem that needs an operator's attention.
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -669,7 +973,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +985,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[8]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +998,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Alarm) GetProblem() string {
@@ -743,7 +1047,7 @@ type PeerView struct {
 
 func (x *PeerView) Reset() {
 	*x = PeerView{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +1059,7 @@ func (x *PeerView) String() string {
 func (*PeerView) ProtoMessage() {}
 
 func (x *PeerView) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[9]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +1072,7 @@ func (x *PeerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerView.ProtoReflect.Descriptor instead.
 func (*PeerView) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PeerView) GetNodeId() string {
@@ -846,7 +1150,7 @@ type MemberCounters struct {
 
 func (x *MemberCounters) Reset() {
 	*x = MemberCounters{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1162,7 @@ func (x *MemberCounters) String() string {
 func (*MemberCounters) ProtoMessage() {}
 
 func (x *MemberCounters) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[10]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1175,7 @@ func (x *MemberCounters) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberCounters.ProtoReflect.Descriptor instead.
 func (*MemberCounters) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *MemberCounters) GetReads() uint64 {
@@ -943,7 +1247,7 @@ type LatencyBucket struct {
 
 func (x *LatencyBucket) Reset() {
 	*x = LatencyBucket{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[11]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -955,7 +1259,7 @@ func (x *LatencyBucket) String() string {
 func (*LatencyBucket) ProtoMessage() {}
 
 func (x *LatencyBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[11]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -968,7 +1272,7 @@ func (x *LatencyBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyBucket.ProtoReflect.Descriptor instead.
 func (*LatencyBucket) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LatencyBucket) GetUpperBound() *durationpb.Duration {
@@ -996,7 +1300,7 @@ type GetHotSpotsRequest struct {
 
 func (x *GetHotSpotsRequest) Reset() {
 	*x = GetHotSpotsRequest{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[12]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1312,7 @@ func (x *GetHotSpotsRequest) String() string {
 func (*GetHotSpotsRequest) ProtoMessage() {}
 
 func (x *GetHotSpotsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[12]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1325,7 @@ func (x *GetHotSpotsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHotSpotsRequest.ProtoReflect.Descriptor instead.
 func (*GetHotSpotsRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{12}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetHotSpotsRequest) GetLimit() uint32 {
@@ -1050,7 +1354,7 @@ type GetHotSpotsResponse struct {
 
 func (x *GetHotSpotsResponse) Reset() {
 	*x = GetHotSpotsResponse{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[13]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1062,7 +1366,7 @@ func (x *GetHotSpotsResponse) String() string {
 func (*GetHotSpotsResponse) ProtoMessage() {}
 
 func (x *GetHotSpotsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[13]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1075,7 +1379,7 @@ func (x *GetHotSpotsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHotSpotsResponse.ProtoReflect.Descriptor instead.
 func (*GetHotSpotsResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{13}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetHotSpotsResponse) GetPeriod() *durationpb.Duration {
@@ -1126,7 +1430,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[14]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1138,7 +1442,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[14]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1151,7 +1455,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{14}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HotKey) GetKey() *Key {
@@ -1181,7 +1485,7 @@ type HotCaller struct {
 
 func (x *HotCaller) Reset() {
 	*x = HotCaller{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[15]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1497,7 @@ func (x *HotCaller) String() string {
 func (*HotCaller) ProtoMessage() {}
 
 func (x *HotCaller) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[15]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1510,7 @@ func (x *HotCaller) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotCaller.ProtoReflect.Descriptor instead.
 func (*HotCaller) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{15}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HotCaller) GetName() string {
@@ -1236,7 +1540,7 @@ type MeasureDivergenceRequest struct {
 
 func (x *MeasureDivergenceRequest) Reset() {
 	*x = MeasureDivergenceRequest{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[16]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1552,7 @@ func (x *MeasureDivergenceRequest) String() string {
 func (*MeasureDivergenceRequest) ProtoMessage() {}
 
 func (x *MeasureDivergenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[16]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1565,7 @@ func (x *MeasureDivergenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureDivergenceRequest.ProtoReflect.Descriptor instead.
 func (*MeasureDivergenceRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{16}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MeasureDivergenceRequest) GetBucket() string {
@@ -1299,7 +1603,7 @@ type MeasureDivergenceResponse struct {
 
 func (x *MeasureDivergenceResponse) Reset() {
 	*x = MeasureDivergenceResponse{}
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[17]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1615,7 @@ func (x *MeasureDivergenceResponse) String() string {
 func (*MeasureDivergenceResponse) ProtoMessage() {}
 
 func (x *MeasureDivergenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_diagnostic_proto_msgTypes[17]
+	mi := &file_kindred_v1_diagnostic_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1628,7 @@ func (x *MeasureDivergenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureDivergenceResponse.ProtoReflect.Descriptor instead.
 func (*MeasureDivergenceResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{17}
+	return file_kindred_v1_diagnostic_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MeasureDivergenceResponse) GetSampled() uint32 {
@@ -1399,12 +1703,16 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\vGaugesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x10\n" +
-	"\x0e_region_status\"4\n" +
+	"\x0e_region_status\"\xc6\x01\n" +
 	"\x17GetClusterHealthRequest\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"g\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\x12,\n" +
+	"\x0finclude_history\x18\x02 \x01(\bH\x00R\x0eincludeHistory\x88\x01\x01\x125\n" +
+	"\x14include_bucket_usage\x18\x03 \x01(\bH\x01R\x12includeBucketUsage\x88\x01\x01B\x12\n" +
+	"\x10_include_historyB\x17\n" +
+	"\x15_include_bucket_usage\"g\n" +
 	"\x18GetClusterHealthResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x122\n" +
-	"\amembers\x18\x02 \x03(\v2\x18.kindred.v1.MemberHealthR\amembers\"\x85\x06\n" +
+	"\amembers\x18\x02 \x03(\v2\x18.kindred.v1.MemberHealthR\amembers\"\x9e\a\n" +
 	"\fMemberHealth\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12,\n" +
 	"\x05error\x18\x02 \x01(\v2\x16.kindred.v1.ItemStatusR\x05error\x129\n" +
@@ -1422,11 +1730,34 @@ const file_kindred_v1_diagnostic_proto_rawDesc = "" +
 	"\x0fdisk_free_bytes\x18\f \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
 	"\n" +
 	"data_bytes\x18\r \x01(\x04R\tdataBytes\x12B\n" +
-	"\rregion_status\x18\x0e \x01(\v2\x18.kindred.v1.RegionStatusH\x00R\fregionStatus\x88\x01\x01\x1a9\n" +
+	"\rregion_status\x18\x0e \x01(\v2\x18.kindred.v1.RegionStatusH\x00R\fregionStatus\x88\x01\x01\x129\n" +
+	"\ahistory\x18\x0f \x01(\v2\x1a.kindred.v1.TrafficHistoryH\x01R\ahistory\x88\x01\x01\x12?\n" +
+	"\fbucket_usage\x18\x10 \x01(\v2\x17.kindred.v1.BucketUsageH\x02R\vbucketUsage\x88\x01\x01\x1a9\n" +
 	"\vGaugesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x10\n" +
-	"\x0e_region_status\"R\n" +
+	"\x0e_region_statusB\n" +
+	"\n" +
+	"\b_historyB\x0f\n" +
+	"\r_bucket_usage\"E\n" +
+	"\x0eTrafficHistory\x123\n" +
+	"\asamples\x18\x01 \x03(\v2\x19.kindred.v1.TrafficSampleR\asamples\"\xaf\x01\n" +
+	"\rTrafficSample\x121\n" +
+	"\x06uptime\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06uptime\x12\x14\n" +
+	"\x05reads\x18\x02 \x01(\x04R\x05reads\x12\x16\n" +
+	"\x06writes\x18\x03 \x01(\x04R\x06writes\x12\x16\n" +
+	"\x06errors\x18\x04 \x01(\x04R\x06errors\x12%\n" +
+	"\x0elatency_counts\x18\x05 \x03(\x04R\rlatencyCounts\"b\n" +
+	"\vBucketUsage\x12\x1f\n" +
+	"\vis_counting\x18\x01 \x01(\bR\n" +
+	"isCounting\x122\n" +
+	"\asamples\x18\x02 \x03(\v2\x18.kindred.v1.BucketSampleR\asamples\"\x8f\x01\n" +
+	"\fBucketSample\x12\x16\n" +
+	"\x06bucket\x18\x01 \x01(\tR\x06bucket\x12\x1a\n" +
+	"\bfraction\x18\x02 \x01(\x01R\bfraction\x12\x12\n" +
+	"\x04keys\x18\x03 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12!\n" +
+	"\fis_truncated\x18\x05 \x01(\bR\visTruncated\"R\n" +
 	"\x05Alarm\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06remedy\x18\x02 \x01(\tR\x06remedy\x12\x17\n" +
@@ -1499,7 +1830,7 @@ func file_kindred_v1_diagnostic_proto_rawDescGZIP() []byte {
 	return file_kindred_v1_diagnostic_proto_rawDescData
 }
 
-var file_kindred_v1_diagnostic_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_kindred_v1_diagnostic_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_kindred_v1_diagnostic_proto_goTypes = []any{
 	(*InspectKeyRequest)(nil),         // 0: kindred.v1.InspectKeyRequest
 	(*InspectKeyResponse)(nil),        // 1: kindred.v1.InspectKeyResponse
@@ -1509,74 +1840,83 @@ var file_kindred_v1_diagnostic_proto_goTypes = []any{
 	(*GetClusterHealthRequest)(nil),   // 5: kindred.v1.GetClusterHealthRequest
 	(*GetClusterHealthResponse)(nil),  // 6: kindred.v1.GetClusterHealthResponse
 	(*MemberHealth)(nil),              // 7: kindred.v1.MemberHealth
-	(*Alarm)(nil),                     // 8: kindred.v1.Alarm
-	(*PeerView)(nil),                  // 9: kindred.v1.PeerView
-	(*MemberCounters)(nil),            // 10: kindred.v1.MemberCounters
-	(*LatencyBucket)(nil),             // 11: kindred.v1.LatencyBucket
-	(*GetHotSpotsRequest)(nil),        // 12: kindred.v1.GetHotSpotsRequest
-	(*GetHotSpotsResponse)(nil),       // 13: kindred.v1.GetHotSpotsResponse
-	(*HotKey)(nil),                    // 14: kindred.v1.HotKey
-	(*HotCaller)(nil),                 // 15: kindred.v1.HotCaller
-	(*MeasureDivergenceRequest)(nil),  // 16: kindred.v1.MeasureDivergenceRequest
-	(*MeasureDivergenceResponse)(nil), // 17: kindred.v1.MeasureDivergenceResponse
-	nil,                               // 18: kindred.v1.GetNodeStatusResponse.GaugesEntry
-	nil,                               // 19: kindred.v1.MemberHealth.GaugesEntry
-	(*Key)(nil),                       // 20: kindred.v1.Key
-	(*Version)(nil),                   // 21: kindred.v1.Version
-	(NodeState)(0),                    // 22: kindred.v1.NodeState
-	(*ItemStatus)(nil),                // 23: kindred.v1.ItemStatus
-	(*VectorClock)(nil),               // 24: kindred.v1.VectorClock
-	(*Node)(nil),                      // 25: kindred.v1.Node
-	(*RegionStatus)(nil),              // 26: kindred.v1.RegionStatus
-	(*timestamppb.Timestamp)(nil),     // 27: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),       // 28: google.protobuf.Duration
+	(*TrafficHistory)(nil),            // 8: kindred.v1.TrafficHistory
+	(*TrafficSample)(nil),             // 9: kindred.v1.TrafficSample
+	(*BucketUsage)(nil),               // 10: kindred.v1.BucketUsage
+	(*BucketSample)(nil),              // 11: kindred.v1.BucketSample
+	(*Alarm)(nil),                     // 12: kindred.v1.Alarm
+	(*PeerView)(nil),                  // 13: kindred.v1.PeerView
+	(*MemberCounters)(nil),            // 14: kindred.v1.MemberCounters
+	(*LatencyBucket)(nil),             // 15: kindred.v1.LatencyBucket
+	(*GetHotSpotsRequest)(nil),        // 16: kindred.v1.GetHotSpotsRequest
+	(*GetHotSpotsResponse)(nil),       // 17: kindred.v1.GetHotSpotsResponse
+	(*HotKey)(nil),                    // 18: kindred.v1.HotKey
+	(*HotCaller)(nil),                 // 19: kindred.v1.HotCaller
+	(*MeasureDivergenceRequest)(nil),  // 20: kindred.v1.MeasureDivergenceRequest
+	(*MeasureDivergenceResponse)(nil), // 21: kindred.v1.MeasureDivergenceResponse
+	nil,                               // 22: kindred.v1.GetNodeStatusResponse.GaugesEntry
+	nil,                               // 23: kindred.v1.MemberHealth.GaugesEntry
+	(*Key)(nil),                       // 24: kindred.v1.Key
+	(*Version)(nil),                   // 25: kindred.v1.Version
+	(NodeState)(0),                    // 26: kindred.v1.NodeState
+	(*ItemStatus)(nil),                // 27: kindred.v1.ItemStatus
+	(*VectorClock)(nil),               // 28: kindred.v1.VectorClock
+	(*Node)(nil),                      // 29: kindred.v1.Node
+	(*RegionStatus)(nil),              // 30: kindred.v1.RegionStatus
+	(*timestamppb.Timestamp)(nil),     // 31: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),       // 32: google.protobuf.Duration
 }
 var file_kindred_v1_diagnostic_proto_depIdxs = []int32{
-	20, // 0: kindred.v1.InspectKeyRequest.key:type_name -> kindred.v1.Key
+	24, // 0: kindred.v1.InspectKeyRequest.key:type_name -> kindred.v1.Key
 	2,  // 1: kindred.v1.InspectKeyResponse.replicas:type_name -> kindred.v1.ReplicaView
-	21, // 2: kindred.v1.InspectKeyResponse.merged:type_name -> kindred.v1.Version
-	22, // 3: kindred.v1.ReplicaView.state:type_name -> kindred.v1.NodeState
-	21, // 4: kindred.v1.ReplicaView.versions:type_name -> kindred.v1.Version
-	23, // 5: kindred.v1.ReplicaView.error:type_name -> kindred.v1.ItemStatus
-	24, // 6: kindred.v1.ReplicaView.clock:type_name -> kindred.v1.VectorClock
-	25, // 7: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
-	18, // 8: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
-	26, // 9: kindred.v1.GetNodeStatusResponse.region_status:type_name -> kindred.v1.RegionStatus
+	25, // 2: kindred.v1.InspectKeyResponse.merged:type_name -> kindred.v1.Version
+	26, // 3: kindred.v1.ReplicaView.state:type_name -> kindred.v1.NodeState
+	25, // 4: kindred.v1.ReplicaView.versions:type_name -> kindred.v1.Version
+	27, // 5: kindred.v1.ReplicaView.error:type_name -> kindred.v1.ItemStatus
+	28, // 6: kindred.v1.ReplicaView.clock:type_name -> kindred.v1.VectorClock
+	29, // 7: kindred.v1.GetNodeStatusResponse.node:type_name -> kindred.v1.Node
+	22, // 8: kindred.v1.GetNodeStatusResponse.gauges:type_name -> kindred.v1.GetNodeStatusResponse.GaugesEntry
+	30, // 9: kindred.v1.GetNodeStatusResponse.region_status:type_name -> kindred.v1.RegionStatus
 	7,  // 10: kindred.v1.GetClusterHealthResponse.members:type_name -> kindred.v1.MemberHealth
-	23, // 11: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
-	27, // 12: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
-	28, // 13: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
-	19, // 14: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
-	8,  // 15: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
-	9,  // 16: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
-	10, // 17: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
-	11, // 18: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
-	13, // 19: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
-	26, // 20: kindred.v1.MemberHealth.region_status:type_name -> kindred.v1.RegionStatus
-	22, // 21: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
-	28, // 22: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
-	28, // 23: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
-	28, // 24: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
-	14, // 25: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
-	14, // 26: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
-	15, // 27: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
-	20, // 28: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
-	28, // 29: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
-	0,  // 30: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
-	3,  // 31: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
-	5,  // 32: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
-	12, // 33: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
-	16, // 34: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
-	1,  // 35: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
-	4,  // 36: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
-	6,  // 37: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
-	13, // 38: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
-	17, // 39: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
-	35, // [35:40] is the sub-list for method output_type
-	30, // [30:35] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	27, // 11: kindred.v1.MemberHealth.error:type_name -> kindred.v1.ItemStatus
+	31, // 12: kindred.v1.MemberHealth.start_time:type_name -> google.protobuf.Timestamp
+	32, // 13: kindred.v1.MemberHealth.uptime:type_name -> google.protobuf.Duration
+	23, // 14: kindred.v1.MemberHealth.gauges:type_name -> kindred.v1.MemberHealth.GaugesEntry
+	12, // 15: kindred.v1.MemberHealth.alarms:type_name -> kindred.v1.Alarm
+	13, // 16: kindred.v1.MemberHealth.peers:type_name -> kindred.v1.PeerView
+	14, // 17: kindred.v1.MemberHealth.counters:type_name -> kindred.v1.MemberCounters
+	15, // 18: kindred.v1.MemberHealth.latency:type_name -> kindred.v1.LatencyBucket
+	17, // 19: kindred.v1.MemberHealth.hot_spots:type_name -> kindred.v1.GetHotSpotsResponse
+	30, // 20: kindred.v1.MemberHealth.region_status:type_name -> kindred.v1.RegionStatus
+	8,  // 21: kindred.v1.MemberHealth.history:type_name -> kindred.v1.TrafficHistory
+	10, // 22: kindred.v1.MemberHealth.bucket_usage:type_name -> kindred.v1.BucketUsage
+	9,  // 23: kindred.v1.TrafficHistory.samples:type_name -> kindred.v1.TrafficSample
+	32, // 24: kindred.v1.TrafficSample.uptime:type_name -> google.protobuf.Duration
+	11, // 25: kindred.v1.BucketUsage.samples:type_name -> kindred.v1.BucketSample
+	26, // 26: kindred.v1.PeerView.state:type_name -> kindred.v1.NodeState
+	32, // 27: kindred.v1.PeerView.last_sync_ago:type_name -> google.protobuf.Duration
+	32, // 28: kindred.v1.LatencyBucket.upper_bound:type_name -> google.protobuf.Duration
+	32, // 29: kindred.v1.GetHotSpotsResponse.period:type_name -> google.protobuf.Duration
+	18, // 30: kindred.v1.GetHotSpotsResponse.read:type_name -> kindred.v1.HotKey
+	18, // 31: kindred.v1.GetHotSpotsResponse.written:type_name -> kindred.v1.HotKey
+	19, // 32: kindred.v1.GetHotSpotsResponse.callers:type_name -> kindred.v1.HotCaller
+	24, // 33: kindred.v1.HotKey.key:type_name -> kindred.v1.Key
+	32, // 34: kindred.v1.MeasureDivergenceResponse.oldest_divergence:type_name -> google.protobuf.Duration
+	0,  // 35: kindred.v1.DiagnosticService.InspectKey:input_type -> kindred.v1.InspectKeyRequest
+	3,  // 36: kindred.v1.DiagnosticService.GetNodeStatus:input_type -> kindred.v1.GetNodeStatusRequest
+	5,  // 37: kindred.v1.DiagnosticService.GetClusterHealth:input_type -> kindred.v1.GetClusterHealthRequest
+	16, // 38: kindred.v1.DiagnosticService.GetHotSpots:input_type -> kindred.v1.GetHotSpotsRequest
+	20, // 39: kindred.v1.DiagnosticService.MeasureDivergence:input_type -> kindred.v1.MeasureDivergenceRequest
+	1,  // 40: kindred.v1.DiagnosticService.InspectKey:output_type -> kindred.v1.InspectKeyResponse
+	4,  // 41: kindred.v1.DiagnosticService.GetNodeStatus:output_type -> kindred.v1.GetNodeStatusResponse
+	6,  // 42: kindred.v1.DiagnosticService.GetClusterHealth:output_type -> kindred.v1.GetClusterHealthResponse
+	17, // 43: kindred.v1.DiagnosticService.GetHotSpots:output_type -> kindred.v1.GetHotSpotsResponse
+	21, // 44: kindred.v1.DiagnosticService.MeasureDivergence:output_type -> kindred.v1.MeasureDivergenceResponse
+	40, // [40:45] is the sub-list for method output_type
+	35, // [35:40] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_diagnostic_proto_init() }
@@ -1588,6 +1928,7 @@ func file_kindred_v1_diagnostic_proto_init() {
 	file_kindred_v1_types_proto_init()
 	file_kindred_v1_diagnostic_proto_msgTypes[2].OneofWrappers = []any{}
 	file_kindred_v1_diagnostic_proto_msgTypes[4].OneofWrappers = []any{}
+	file_kindred_v1_diagnostic_proto_msgTypes[5].OneofWrappers = []any{}
 	file_kindred_v1_diagnostic_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1595,7 +1936,7 @@ func file_kindred_v1_diagnostic_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_diagnostic_proto_rawDesc), len(file_kindred_v1_diagnostic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -126,7 +126,10 @@ type Node struct {
 	// A one-sentence, human-readable explanation of `state`. It is empty for the responding node.
 	StateReason string `protobuf:"bytes,15,opt,name=state_reason,json=stateReason,proto3" json:"state_reason,omitempty"`
 	// A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
-	Incarnation   uint64 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
+	// It is unset if the responding node doesn't serve the console.
+	ConsoleUrl    *string `protobuf:"bytes,17,opt,name=console_url,json=consoleUrl,proto3,oneof" json:"console_url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -271,6 +274,13 @@ func (x *Node) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *Node) GetConsoleUrl() string {
+	if x != nil && x.ConsoleUrl != nil {
+		return *x.ConsoleUrl
+	}
+	return ""
 }
 
 // The nodes of a cluster.
@@ -1069,7 +1079,7 @@ var File_kindred_v1_topology_proto protoreflect.FileDescriptor
 const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\n" +
 	"\x19kindred/v1/topology.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"\xb6\x04\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"\xec\x04\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1e\n" +
@@ -1090,7 +1100,10 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\fpeer_address\x18\r \x01(\tR\vpeerAddress\x12G\n" +
 	"\x12last_heartbeat_ago\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x10lastHeartbeatAgo\x12!\n" +
 	"\fstate_reason\x18\x0f \x01(\tR\vstateReason\x12 \n" +
-	"\vincarnation\x18\x10 \x01(\x04R\vincarnation\"\x8b\x01\n" +
+	"\vincarnation\x18\x10 \x01(\x04R\vincarnation\x12$\n" +
+	"\vconsole_url\x18\x11 \x01(\tH\x00R\n" +
+	"consoleUrl\x88\x01\x01B\x0e\n" +
+	"\f_console_url\"\x8b\x01\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -1228,6 +1241,7 @@ func file_kindred_v1_topology_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
+	file_kindred_v1_topology_proto_msgTypes[0].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[3].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[10].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[11].OneofWrappers = []any{}

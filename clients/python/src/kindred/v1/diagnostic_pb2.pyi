@@ -255,6 +255,14 @@ class GetClusterHealthRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NODE_IDS_FIELD_NUMBER: _builtins.int
+    INCLUDE_HISTORY_FIELD_NUMBER: _builtins.int
+    INCLUDE_BUCKET_USAGE_FIELD_NUMBER: _builtins.int
+    include_history: _builtins.bool
+    """Whether to include `MemberHealth.history`. Default: false."""
+    include_bucket_usage: _builtins.bool
+    """Whether to include `MemberHealth.bucket_usage`. The members read a sample of each bucket from disk, so don't set
+    this field in regular polls. Default: false.
+    """
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
@@ -265,12 +273,21 @@ class GetClusterHealthRequest(_message.Message):
         self,
         *,
         node_ids: _abc.Iterable[_builtins.str] | None = ...,
+        include_history: _builtins.bool | None = ...,
+        include_bucket_usage: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_include_bucket_usage", b"_include_bucket_usage", "_include_history", b"_include_history", "include_bucket_usage", b"include_bucket_usage", "include_history", b"include_history"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["node_ids", b"node_ids"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_include_bucket_usage", b"_include_bucket_usage", "_include_history", b"_include_history", "include_bucket_usage", b"include_bucket_usage", "include_history", b"include_history", "node_ids", b"node_ids"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__include_bucket_usage: _TypeAlias = _typing.Literal["include_bucket_usage"]  # noqa: Y015
+    _WhichOneofArgType__include_bucket_usage: _TypeAlias = _typing.Literal["_include_bucket_usage", b"_include_bucket_usage"]  # noqa: Y015
+    _WhichOneofReturnType__include_history: _TypeAlias = _typing.Literal["include_history"]  # noqa: Y015
+    _WhichOneofArgType__include_history: _TypeAlias = _typing.Literal["_include_history", b"_include_history"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__include_bucket_usage) -> _WhichOneofReturnType__include_bucket_usage | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__include_history) -> _WhichOneofReturnType__include_history | None: ...
 
 Global___GetClusterHealthRequest: _TypeAlias = GetClusterHealthRequest  # noqa: Y015
 
@@ -342,6 +359,8 @@ class MemberHealth(_message.Message):
     DISK_FREE_BYTES_FIELD_NUMBER: _builtins.int
     DATA_BYTES_FIELD_NUMBER: _builtins.int
     REGION_STATUS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
+    BUCKET_USAGE_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     """The ID of the member."""
     disk_total_bytes: _builtins.int
@@ -394,6 +413,14 @@ class MemberHealth(_message.Message):
     def region_status(self) -> _topology_pb2.RegionStatus:
         """The member's region and replication lag. It is unset if the cluster has no regions."""
 
+    @_builtins.property
+    def history(self) -> Global___TrafficHistory:
+        """The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later."""
+
+    @_builtins.property
+    def bucket_usage(self) -> Global___BucketUsage:
+        """The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later."""
+
     def __init__(
         self,
         *,
@@ -411,16 +438,163 @@ class MemberHealth(_message.Message):
         disk_free_bytes: _builtins.int = ...,
         data_bytes: _builtins.int = ...,
         region_status: _topology_pb2.RegionStatus | None = ...,
+        history: Global___TrafficHistory | None = ...,
+        bucket_usage: Global___BucketUsage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "counters", b"counters", "error", b"error", "hot_spots", b"hot_spots", "region_status", b"region_status", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bucket_usage", b"_bucket_usage", "_history", b"_history", "_region_status", b"_region_status", "bucket_usage", b"bucket_usage", "counters", b"counters", "error", b"error", "history", b"history", "hot_spots", b"hot_spots", "region_status", b"region_status", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_region_status", b"_region_status", "alarms", b"alarms", "counters", b"counters", "data_bytes", b"data_bytes", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "error", b"error", "gauges", b"gauges", "hot_spots", b"hot_spots", "latency", b"latency", "node_id", b"node_id", "peers", b"peers", "region_status", b"region_status", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bucket_usage", b"_bucket_usage", "_history", b"_history", "_region_status", b"_region_status", "alarms", b"alarms", "bucket_usage", b"bucket_usage", "counters", b"counters", "data_bytes", b"data_bytes", "disk_free_bytes", b"disk_free_bytes", "disk_total_bytes", b"disk_total_bytes", "error", b"error", "gauges", b"gauges", "history", b"history", "hot_spots", b"hot_spots", "latency", b"latency", "node_id", b"node_id", "peers", b"peers", "region_status", b"region_status", "start_time", b"start_time", "uptime", b"uptime"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__bucket_usage: _TypeAlias = _typing.Literal["bucket_usage"]  # noqa: Y015
+    _WhichOneofArgType__bucket_usage: _TypeAlias = _typing.Literal["_bucket_usage", b"_bucket_usage"]  # noqa: Y015
+    _WhichOneofReturnType__history: _TypeAlias = _typing.Literal["history"]  # noqa: Y015
+    _WhichOneofArgType__history: _TypeAlias = _typing.Literal["_history", b"_history"]  # noqa: Y015
     _WhichOneofReturnType__region_status: _TypeAlias = _typing.Literal["region_status"]  # noqa: Y015
     _WhichOneofArgType__region_status: _TypeAlias = _typing.Literal["_region_status", b"_region_status"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__bucket_usage) -> _WhichOneofReturnType__bucket_usage | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__history) -> _WhichOneofReturnType__history | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__region_status) -> _WhichOneofReturnType__region_status | None: ...
 
 Global___MemberHealth: _TypeAlias = MemberHealth  # noqa: Y015
+
+@_typing.final
+class TrafficHistory(_message.Message):
+    """A member's traffic over the last 15 minutes. The member keeps it in memory, so a restart clears it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def samples(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrafficSample]:
+        """One sample for every five seconds, oldest first."""
+
+    def __init__(
+        self,
+        *,
+        samples: _abc.Iterable[Global___TrafficSample] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["samples", b"samples"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrafficHistory: _TypeAlias = TrafficHistory  # noqa: Y015
+
+@_typing.final
+class TrafficSample(_message.Message):
+    """The totals of a member at one point in time."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UPTIME_FIELD_NUMBER: _builtins.int
+    READS_FIELD_NUMBER: _builtins.int
+    WRITES_FIELD_NUMBER: _builtins.int
+    ERRORS_FIELD_NUMBER: _builtins.int
+    LATENCY_COUNTS_FIELD_NUMBER: _builtins.int
+    reads: _builtins.int
+    """The value of `MemberCounters.reads`."""
+    writes: _builtins.int
+    """The value of `MemberCounters.writes`."""
+    errors: _builtins.int
+    """The value of `MemberCounters.errors`."""
+    @_builtins.property
+    def uptime(self) -> _duration_pb2.Duration:
+        """How long the member had been running."""
+
+    @_builtins.property
+    def latency_counts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The count of each bucket of `MemberHealth.latency`, in the same order."""
+
+    def __init__(
+        self,
+        *,
+        uptime: _duration_pb2.Duration | None = ...,
+        reads: _builtins.int = ...,
+        writes: _builtins.int = ...,
+        errors: _builtins.int = ...,
+        latency_counts: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["uptime", b"uptime"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["errors", b"errors", "latency_counts", b"latency_counts", "reads", b"reads", "uptime", b"uptime", "writes", b"writes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrafficSample: _TypeAlias = TrafficSample  # noqa: Y015
+
+@_typing.final
+class BucketUsage(_message.Message):
+    """The keys that a member found in the partitions for which it is the first replica. The member counts in the
+    background, and reuses the result for ten seconds.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_COUNTING_FIELD_NUMBER: _builtins.int
+    SAMPLES_FIELD_NUMBER: _builtins.int
+    is_counting: _builtins.bool
+    """Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second."""
+    @_builtins.property
+    def samples(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketSample]:
+        """One sample for each bucket that the member could read."""
+
+    def __init__(
+        self,
+        *,
+        is_counting: _builtins.bool = ...,
+        samples: _abc.Iterable[Global___BucketSample] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_counting", b"is_counting", "samples", b"samples"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BucketUsage: _TypeAlias = BucketUsage  # noqa: Y015
+
+@_typing.final
+class BucketSample(_message.Message):
+    """The live keys in some partitions of a bucket. To estimate the size of the bucket, add up the samples of all members,
+    and divide the keys and bytes by the total `fraction`.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    FRACTION_FIELD_NUMBER: _builtins.int
+    KEYS_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    IS_TRUNCATED_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    """The name of the bucket."""
+    fraction: _builtins.float
+    """The fraction of all partitions that the sample covers, from 0 to 1."""
+    keys: _builtins.int
+    """The number of keys, excluding deleted and expired keys."""
+    bytes: _builtins.int
+    """The uncompressed size of one replica of those keys, including their names, siblings and metadata."""
+    is_truncated: _builtins.bool
+    """Whether the partitions were too large to sample. If so, `keys` and `bytes` are only lower bounds."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        fraction: _builtins.float = ...,
+        keys: _builtins.int = ...,
+        bytes: _builtins.int = ...,
+        is_truncated: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "fraction", b"fraction", "is_truncated", b"is_truncated", "keys", b"keys"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BucketSample: _TypeAlias = BucketSample  # noqa: Y015
 
 @_typing.final
 class Alarm(_message.Message):

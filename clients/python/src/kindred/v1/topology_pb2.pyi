@@ -74,6 +74,7 @@ class Node(_message.Message):
     LAST_HEARTBEAT_AGO_FIELD_NUMBER: _builtins.int
     STATE_REASON_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
+    CONSOLE_URL_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The node's configured ID, which is unique in the cluster."""
     address: _builtins.str
@@ -104,6 +105,10 @@ class Node(_message.Message):
     """A one-sentence, human-readable explanation of `state`. It is empty for the responding node."""
     incarnation: _builtins.int
     """A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored."""
+    console_url: _builtins.str
+    """The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
+    It is unset if the responding node doesn't serve the console.
+    """
     @_builtins.property
     def tokens(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
@@ -148,12 +153,15 @@ class Node(_message.Message):
         last_heartbeat_ago: _duration_pb2.Duration | None = ...,
         state_reason: _builtins.str = ...,
         incarnation: _builtins.int = ...,
+        console_url: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["clock_skew", b"clock_skew", "last_heartbeat_ago", b"last_heartbeat_ago", "up_since", b"up_since"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_console_url", b"_console_url", "clock_skew", b"clock_skew", "console_url", b"console_url", "last_heartbeat_ago", b"last_heartbeat_ago", "up_since", b"up_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "clock_skew", b"clock_skew", "datacenter", b"datacenter", "id", b"id", "incarnation", b"incarnation", "last_heartbeat_ago", b"last_heartbeat_ago", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "phi", b"phi", "state", b"state", "state_reason", b"state_reason", "tokens", b"tokens", "up_since", b"up_since", "version", b"version", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_console_url", b"_console_url", "address", b"address", "clock_skew", b"clock_skew", "console_url", b"console_url", "datacenter", b"datacenter", "id", b"id", "incarnation", b"incarnation", "last_heartbeat_ago", b"last_heartbeat_ago", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "phi", b"phi", "state", b"state", "state_reason", b"state_reason", "tokens", b"tokens", "up_since", b"up_since", "version", b"version", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__console_url: _TypeAlias = _typing.Literal["console_url"]  # noqa: Y015
+    _WhichOneofArgType__console_url: _TypeAlias = _typing.Literal["_console_url", b"_console_url"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__console_url) -> _WhichOneofReturnType__console_url | None: ...
 
 Global___Node: _TypeAlias = Node  # noqa: Y015
 

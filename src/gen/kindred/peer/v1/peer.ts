@@ -1693,6 +1693,12 @@ export interface ScannedRecord {
 export interface ReadHealth {
   /** The members for which the node reports its view. */
   nodeIds: string[];
+  /** See GetClusterHealthRequest. Release 0.3.0 ignores this field. */
+  includeHistory?:
+    | boolean
+    | undefined;
+  /** See GetClusterHealthRequest. Release 0.3.0 ignores this field. */
+  includeBucketUsage?: boolean | undefined;
 }
 
 function createBaseWaitRequest(): WaitRequest {
@@ -11319,13 +11325,19 @@ export const ScannedRecord: MessageFns<ScannedRecord> = {
 };
 
 function createBaseReadHealth(): ReadHealth {
-  return { nodeIds: [] };
+  return { nodeIds: [], includeHistory: undefined, includeBucketUsage: undefined };
 }
 
 export const ReadHealth: MessageFns<ReadHealth> = {
   encode(message: ReadHealth, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.nodeIds) {
       writer.uint32(10).string(v!);
+    }
+    if (message.includeHistory !== undefined) {
+      writer.uint32(16).bool(message.includeHistory);
+    }
+    if (message.includeBucketUsage !== undefined) {
+      writer.uint32(24).bool(message.includeBucketUsage);
     }
     return writer;
   },
@@ -11351,6 +11363,22 @@ export const ReadHealth: MessageFns<ReadHealth> = {
             message.nodeIds.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.includeHistory = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.includeBucketUsage = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -11370,6 +11398,16 @@ export const ReadHealth: MessageFns<ReadHealth> = {
         : globalThis.Array.isArray(object?.node_ids)
         ? object.node_ids.map((e: any) => globalThis.String(e))
         : [],
+      includeHistory: isSet(object.includeHistory)
+        ? globalThis.Boolean(object.includeHistory)
+        : isSet(object.include_history)
+        ? globalThis.Boolean(object.include_history)
+        : undefined,
+      includeBucketUsage: isSet(object.includeBucketUsage)
+        ? globalThis.Boolean(object.includeBucketUsage)
+        : isSet(object.include_bucket_usage)
+        ? globalThis.Boolean(object.include_bucket_usage)
+        : undefined,
     };
   },
 
@@ -11377,6 +11415,12 @@ export const ReadHealth: MessageFns<ReadHealth> = {
     const obj: any = {};
     if (message.nodeIds?.length) {
       obj.nodeIds = message.nodeIds;
+    }
+    if (message.includeHistory !== undefined) {
+      obj.includeHistory = message.includeHistory;
+    }
+    if (message.includeBucketUsage !== undefined) {
+      obj.includeBucketUsage = message.includeBucketUsage;
     }
     return obj;
   },
@@ -11387,6 +11431,8 @@ export const ReadHealth: MessageFns<ReadHealth> = {
   fromPartial(object: DeepPartial<ReadHealth>): ReadHealth {
     const message = createBaseReadHealth();
     message.nodeIds = object.nodeIds?.map((e) => e) || [];
+    message.includeHistory = object.includeHistory ?? undefined;
+    message.includeBucketUsage = object.includeBucketUsage ?? undefined;
     return message;
   },
 };

@@ -1009,6 +1009,10 @@ pub struct Node {
     /// A counter that the node increases to refute a suspicion. Reports about an older incarnation are ignored.
     #[prost(uint64, tag="16")]
     pub incarnation: u64,
+    /// The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
+    /// It is unset if the responding node doesn't serve the console.
+    #[prost(string, optional, tag="17")]
+    pub console_url: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The nodes of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1302,6 +1306,13 @@ pub struct GetClusterHealthRequest {
     /// 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
     #[prost(string, repeated, tag="1")]
     pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether to include `MemberHealth.history`. Default: false.
+    #[prost(bool, optional, tag="2")]
+    pub include_history: ::core::option::Option<bool>,
+    /// Whether to include `MemberHealth.bucket_usage`. The members read a sample of each bucket from disk, so don't set
+    /// this field in regular polls. Default: false.
+    #[prost(bool, optional, tag="3")]
+    pub include_bucket_usage: ::core::option::Option<bool>,
 }
 /// The health of the members.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1360,6 +1371,69 @@ pub struct MemberHealth {
     /// The member's region and replication lag. It is unset if the cluster has no regions.
     #[prost(message, optional, tag="14")]
     pub region_status: ::core::option::Option<RegionStatus>,
+    /// The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later.
+    #[prost(message, optional, tag="15")]
+    pub history: ::core::option::Option<TrafficHistory>,
+    /// The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later.
+    #[prost(message, optional, tag="16")]
+    pub bucket_usage: ::core::option::Option<BucketUsage>,
+}
+/// A member's traffic over the last 15 minutes. The member keeps it in memory, so a restart clears it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TrafficHistory {
+    /// One sample for every five seconds, oldest first.
+    #[prost(message, repeated, tag="1")]
+    pub samples: ::prost::alloc::vec::Vec<TrafficSample>,
+}
+/// The totals of a member at one point in time.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TrafficSample {
+    /// How long the member had been running.
+    #[prost(message, optional, tag="1")]
+    pub uptime: ::core::option::Option<::prost_types::Duration>,
+    /// The value of `MemberCounters.reads`.
+    #[prost(uint64, tag="2")]
+    pub reads: u64,
+    /// The value of `MemberCounters.writes`.
+    #[prost(uint64, tag="3")]
+    pub writes: u64,
+    /// The value of `MemberCounters.errors`.
+    #[prost(uint64, tag="4")]
+    pub errors: u64,
+    /// The count of each bucket of `MemberHealth.latency`, in the same order.
+    #[prost(uint64, repeated, tag="5")]
+    pub latency_counts: ::prost::alloc::vec::Vec<u64>,
+}
+/// The keys that a member found in the partitions for which it is the first replica. The member counts in the
+/// background, and reuses the result for ten seconds.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BucketUsage {
+    /// Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second.
+    #[prost(bool, tag="1")]
+    pub is_counting: bool,
+    /// One sample for each bucket that the member could read.
+    #[prost(message, repeated, tag="2")]
+    pub samples: ::prost::alloc::vec::Vec<BucketSample>,
+}
+/// The live keys in some partitions of a bucket. To estimate the size of the bucket, add up the samples of all members,
+/// and divide the keys and bytes by the total `fraction`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BucketSample {
+    /// The name of the bucket.
+    #[prost(string, tag="1")]
+    pub bucket: ::prost::alloc::string::String,
+    /// The fraction of all partitions that the sample covers, from 0 to 1.
+    #[prost(double, tag="2")]
+    pub fraction: f64,
+    /// The number of keys, excluding deleted and expired keys.
+    #[prost(uint64, tag="3")]
+    pub keys: u64,
+    /// The uncompressed size of one replica of those keys, including their names, siblings and metadata.
+    #[prost(uint64, tag="4")]
+    pub bytes: u64,
+    /// Whether the partitions were too large to sample. If so, `keys` and `bytes` are only lower bounds.
+    #[prost(bool, tag="5")]
+    pub is_truncated: bool,
 }
 /// A problem that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

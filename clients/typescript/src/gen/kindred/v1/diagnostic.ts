@@ -112,6 +112,15 @@ export interface GetClusterHealthRequest {
    * 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
    */
   nodeIds: string[];
+  /** Whether to include `MemberHealth.history`. Default: false. */
+  includeHistory?:
+    | boolean
+    | undefined;
+  /**
+   * Whether to include `MemberHealth.bucket_usage`. The members read a sample of each bucket from disk, so don't set
+   * this field in regular polls. Default: false.
+   */
+  includeBucketUsage?: boolean | undefined;
 }
 
 /** The health of the members. */
@@ -167,12 +176,70 @@ export interface MemberHealth {
   /** The approximate size of the stored data. The member measures it at most every ten seconds. */
   dataBytes: number;
   /** The member's region and replication lag. It is unset if the cluster has no regions. */
-  regionStatus?: RegionStatus | undefined;
+  regionStatus?:
+    | RegionStatus
+    | undefined;
+  /** The member's recent traffic. It is unset unless it was requested and the member runs release 0.4.0 or later. */
+  history?:
+    | TrafficHistory
+    | undefined;
+  /** The member's share of each bucket. It is unset unless it was requested and the member runs release 0.4.0 or later. */
+  bucketUsage?: BucketUsage | undefined;
 }
 
 export interface MemberHealth_GaugesEntry {
   key: string;
   value: number;
+}
+
+/** A member's traffic over the last 15 minutes. The member keeps it in memory, so a restart clears it. */
+export interface TrafficHistory {
+  /** One sample for every five seconds, oldest first. */
+  samples: TrafficSample[];
+}
+
+/** The totals of a member at one point in time. */
+export interface TrafficSample {
+  /** How long the member had been running. */
+  uptime:
+    | Duration
+    | undefined;
+  /** The value of `MemberCounters.reads`. */
+  reads: number;
+  /** The value of `MemberCounters.writes`. */
+  writes: number;
+  /** The value of `MemberCounters.errors`. */
+  errors: number;
+  /** The count of each bucket of `MemberHealth.latency`, in the same order. */
+  latencyCounts: number[];
+}
+
+/**
+ * The keys that a member found in the partitions for which it is the first replica. The member counts in the
+ * background, and reuses the result for ten seconds.
+ */
+export interface BucketUsage {
+  /** Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second. */
+  isCounting: boolean;
+  /** One sample for each bucket that the member could read. */
+  samples: BucketSample[];
+}
+
+/**
+ * The live keys in some partitions of a bucket. To estimate the size of the bucket, add up the samples of all members,
+ * and divide the keys and bytes by the total `fraction`.
+ */
+export interface BucketSample {
+  /** The name of the bucket. */
+  bucket: string;
+  /** The fraction of all partitions that the sample covers, from 0 to 1. */
+  fraction: number;
+  /** The number of keys, excluding deleted and expired keys. */
+  keys: number;
+  /** The uncompressed size of one replica of those keys, including their names, siblings and metadata. */
+  bytes: number;
+  /** Whether the partitions were too large to sample. If so, `keys` and `bytes` are only lower bounds. */
+  isTruncated: boolean;
 }
 
 /** A problem that needs an operator's attention. */
@@ -1041,13 +1108,19 @@ export const GetNodeStatusResponse_GaugesEntry: MessageFns<GetNodeStatusResponse
 };
 
 function createBaseGetClusterHealthRequest(): GetClusterHealthRequest {
-  return { nodeIds: [] };
+  return { nodeIds: [], includeHistory: undefined, includeBucketUsage: undefined };
 }
 
 export const GetClusterHealthRequest: MessageFns<GetClusterHealthRequest> = {
   encode(message: GetClusterHealthRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.nodeIds) {
       writer.uint32(10).string(v!);
+    }
+    if (message.includeHistory !== undefined) {
+      writer.uint32(16).bool(message.includeHistory);
+    }
+    if (message.includeBucketUsage !== undefined) {
+      writer.uint32(24).bool(message.includeBucketUsage);
     }
     return writer;
   },
@@ -1073,6 +1146,22 @@ export const GetClusterHealthRequest: MessageFns<GetClusterHealthRequest> = {
             message.nodeIds.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.includeHistory = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.includeBucketUsage = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1092,6 +1181,16 @@ export const GetClusterHealthRequest: MessageFns<GetClusterHealthRequest> = {
         : globalThis.Array.isArray(object?.node_ids)
         ? object.node_ids.map((e: any) => globalThis.String(e))
         : [],
+      includeHistory: isSet(object.includeHistory)
+        ? globalThis.Boolean(object.includeHistory)
+        : isSet(object.include_history)
+        ? globalThis.Boolean(object.include_history)
+        : undefined,
+      includeBucketUsage: isSet(object.includeBucketUsage)
+        ? globalThis.Boolean(object.includeBucketUsage)
+        : isSet(object.include_bucket_usage)
+        ? globalThis.Boolean(object.include_bucket_usage)
+        : undefined,
     };
   },
 
@@ -1099,6 +1198,12 @@ export const GetClusterHealthRequest: MessageFns<GetClusterHealthRequest> = {
     const obj: any = {};
     if (message.nodeIds?.length) {
       obj.nodeIds = message.nodeIds;
+    }
+    if (message.includeHistory !== undefined) {
+      obj.includeHistory = message.includeHistory;
+    }
+    if (message.includeBucketUsage !== undefined) {
+      obj.includeBucketUsage = message.includeBucketUsage;
     }
     return obj;
   },
@@ -1109,6 +1214,8 @@ export const GetClusterHealthRequest: MessageFns<GetClusterHealthRequest> = {
   fromPartial(object: DeepPartial<GetClusterHealthRequest>): GetClusterHealthRequest {
     const message = createBaseGetClusterHealthRequest();
     message.nodeIds = object.nodeIds?.map((e) => e) || [];
+    message.includeHistory = object.includeHistory ?? undefined;
+    message.includeBucketUsage = object.includeBucketUsage ?? undefined;
     return message;
   },
 };
@@ -1220,6 +1327,8 @@ function createBaseMemberHealth(): MemberHealth {
     diskFreeBytes: 0,
     dataBytes: 0,
     regionStatus: undefined,
+    history: undefined,
+    bucketUsage: undefined,
   };
 }
 
@@ -1266,6 +1375,12 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     }
     if (message.regionStatus !== undefined) {
       RegionStatus.encode(message.regionStatus, writer.uint32(114).fork()).join();
+    }
+    if (message.history !== undefined) {
+      TrafficHistory.encode(message.history, writer.uint32(122).fork()).join();
+    }
+    if (message.bucketUsage !== undefined) {
+      BucketUsage.encode(message.bucketUsage, writer.uint32(130).fork()).join();
     }
     return writer;
   },
@@ -1398,6 +1513,22 @@ export const MemberHealth: MessageFns<MemberHealth> = {
             message.regionStatus = RegionStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 15: {
+            if (tag !== 122) {
+              break;
+            }
+
+            message.history = TrafficHistory.decode(reader, reader.uint32());
+            continue;
+          }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.bucketUsage = BucketUsage.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1469,6 +1600,12 @@ export const MemberHealth: MessageFns<MemberHealth> = {
         : isSet(object.region_status)
         ? RegionStatus.fromJSON(object.region_status)
         : undefined,
+      history: isSet(object.history) ? TrafficHistory.fromJSON(object.history) : undefined,
+      bucketUsage: isSet(object.bucketUsage)
+        ? BucketUsage.fromJSON(object.bucketUsage)
+        : isSet(object.bucket_usage)
+        ? BucketUsage.fromJSON(object.bucket_usage)
+        : undefined,
     };
   },
 
@@ -1522,6 +1659,12 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     if (message.regionStatus !== undefined) {
       obj.regionStatus = RegionStatus.toJSON(message.regionStatus);
     }
+    if (message.history !== undefined) {
+      obj.history = TrafficHistory.toJSON(message.history);
+    }
+    if (message.bucketUsage !== undefined) {
+      obj.bucketUsage = BucketUsage.toJSON(message.bucketUsage);
+    }
     return obj;
   },
 
@@ -1563,6 +1706,12 @@ export const MemberHealth: MessageFns<MemberHealth> = {
     message.dataBytes = object.dataBytes ?? 0;
     message.regionStatus = (object.regionStatus !== undefined && object.regionStatus !== null)
       ? RegionStatus.fromPartial(object.regionStatus)
+      : undefined;
+    message.history = (object.history !== undefined && object.history !== null)
+      ? TrafficHistory.fromPartial(object.history)
+      : undefined;
+    message.bucketUsage = (object.bucketUsage !== undefined && object.bucketUsage !== null)
+      ? BucketUsage.fromPartial(object.bucketUsage)
       : undefined;
     return message;
   },
@@ -1649,6 +1798,458 @@ export const MemberHealth_GaugesEntry: MessageFns<MemberHealth_GaugesEntry> = {
     const message = createBaseMemberHealth_GaugesEntry();
     message.key = object.key ?? "";
     message.value = object.value ?? 0;
+    return message;
+  },
+};
+
+function createBaseTrafficHistory(): TrafficHistory {
+  return { samples: [] };
+}
+
+export const TrafficHistory: MessageFns<TrafficHistory> = {
+  encode(message: TrafficHistory, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.samples) {
+      TrafficSample.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TrafficHistory {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTrafficHistory();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.samples.push(TrafficSample.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TrafficHistory {
+    return {
+      samples: globalThis.Array.isArray(object?.samples)
+        ? object.samples.map((e: any) => TrafficSample.fromJSON(e))
+        : [],
+    };
+  },
+
+  toJSON(message: TrafficHistory): unknown {
+    const obj: any = {};
+    if (message.samples?.length) {
+      obj.samples = message.samples.map((e) => TrafficSample.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TrafficHistory>): TrafficHistory {
+    return TrafficHistory.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TrafficHistory>): TrafficHistory {
+    const message = createBaseTrafficHistory();
+    message.samples = object.samples?.map((e) => TrafficSample.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTrafficSample(): TrafficSample {
+  return { uptime: undefined, reads: 0, writes: 0, errors: 0, latencyCounts: [] };
+}
+
+export const TrafficSample: MessageFns<TrafficSample> = {
+  encode(message: TrafficSample, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.uptime !== undefined) {
+      Duration.encode(message.uptime, writer.uint32(10).fork()).join();
+    }
+    if (message.reads !== 0) {
+      writer.uint32(16).uint64(message.reads);
+    }
+    if (message.writes !== 0) {
+      writer.uint32(24).uint64(message.writes);
+    }
+    if (message.errors !== 0) {
+      writer.uint32(32).uint64(message.errors);
+    }
+    if (message.latencyCounts.length !== 0) {
+      writer.uint32(42).fork();
+      for (const v of message.latencyCounts) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TrafficSample {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTrafficSample();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.uptime = Duration.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.reads = longToNumber(reader.uint64());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.writes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.errors = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag === 40) {
+              message.latencyCounts.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 42) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.latencyCounts.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TrafficSample {
+    return {
+      uptime: isSet(object.uptime) ? Duration.fromJSON(object.uptime) : undefined,
+      reads: isSet(object.reads) ? globalThis.Number(object.reads) : 0,
+      writes: isSet(object.writes) ? globalThis.Number(object.writes) : 0,
+      errors: isSet(object.errors) ? globalThis.Number(object.errors) : 0,
+      latencyCounts: globalThis.Array.isArray(object?.latencyCounts)
+        ? object.latencyCounts.map((e: any) => globalThis.Number(e))
+        : globalThis.Array.isArray(object?.latency_counts)
+        ? object.latency_counts.map((e: any) => globalThis.Number(e))
+        : [],
+    };
+  },
+
+  toJSON(message: TrafficSample): unknown {
+    const obj: any = {};
+    if (message.uptime !== undefined) {
+      obj.uptime = Duration.toJSON(message.uptime);
+    }
+    if (message.reads !== 0) {
+      obj.reads = Math.round(message.reads);
+    }
+    if (message.writes !== 0) {
+      obj.writes = Math.round(message.writes);
+    }
+    if (message.errors !== 0) {
+      obj.errors = Math.round(message.errors);
+    }
+    if (message.latencyCounts?.length) {
+      obj.latencyCounts = message.latencyCounts.map((e) => Math.round(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TrafficSample>): TrafficSample {
+    return TrafficSample.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TrafficSample>): TrafficSample {
+    const message = createBaseTrafficSample();
+    message.uptime = (object.uptime !== undefined && object.uptime !== null)
+      ? Duration.fromPartial(object.uptime)
+      : undefined;
+    message.reads = object.reads ?? 0;
+    message.writes = object.writes ?? 0;
+    message.errors = object.errors ?? 0;
+    message.latencyCounts = object.latencyCounts?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseBucketUsage(): BucketUsage {
+  return { isCounting: false, samples: [] };
+}
+
+export const BucketUsage: MessageFns<BucketUsage> = {
+  encode(message: BucketUsage, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.isCounting !== false) {
+      writer.uint32(8).bool(message.isCounting);
+    }
+    for (const v of message.samples) {
+      BucketSample.encode(v!, writer.uint32(18).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BucketUsage {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBucketUsage();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.isCounting = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.samples.push(BucketSample.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BucketUsage {
+    return {
+      isCounting: isSet(object.isCounting)
+        ? globalThis.Boolean(object.isCounting)
+        : isSet(object.is_counting)
+        ? globalThis.Boolean(object.is_counting)
+        : false,
+      samples: globalThis.Array.isArray(object?.samples)
+        ? object.samples.map((e: any) => BucketSample.fromJSON(e))
+        : [],
+    };
+  },
+
+  toJSON(message: BucketUsage): unknown {
+    const obj: any = {};
+    if (message.isCounting !== false) {
+      obj.isCounting = message.isCounting;
+    }
+    if (message.samples?.length) {
+      obj.samples = message.samples.map((e) => BucketSample.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<BucketUsage>): BucketUsage {
+    return BucketUsage.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BucketUsage>): BucketUsage {
+    const message = createBaseBucketUsage();
+    message.isCounting = object.isCounting ?? false;
+    message.samples = object.samples?.map((e) => BucketSample.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseBucketSample(): BucketSample {
+  return { bucket: "", fraction: 0, keys: 0, bytes: 0, isTruncated: false };
+}
+
+export const BucketSample: MessageFns<BucketSample> = {
+  encode(message: BucketSample, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.bucket !== "") {
+      writer.uint32(10).string(message.bucket);
+    }
+    if (message.fraction !== 0) {
+      writer.uint32(17).double(message.fraction);
+    }
+    if (message.keys !== 0) {
+      writer.uint32(24).uint64(message.keys);
+    }
+    if (message.bytes !== 0) {
+      writer.uint32(32).uint64(message.bytes);
+    }
+    if (message.isTruncated !== false) {
+      writer.uint32(40).bool(message.isTruncated);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BucketSample {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBucketSample();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.bucket = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 17) {
+              break;
+            }
+
+            message.fraction = reader.double();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keys = longToNumber(reader.uint64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.bytes = longToNumber(reader.uint64());
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.isTruncated = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): BucketSample {
+    return {
+      bucket: isSet(object.bucket) ? globalThis.String(object.bucket) : "",
+      fraction: isSet(object.fraction) ? globalThis.Number(object.fraction) : 0,
+      keys: isSet(object.keys) ? globalThis.Number(object.keys) : 0,
+      bytes: isSet(object.bytes) ? globalThis.Number(object.bytes) : 0,
+      isTruncated: isSet(object.isTruncated)
+        ? globalThis.Boolean(object.isTruncated)
+        : isSet(object.is_truncated)
+        ? globalThis.Boolean(object.is_truncated)
+        : false,
+    };
+  },
+
+  toJSON(message: BucketSample): unknown {
+    const obj: any = {};
+    if (message.bucket !== "") {
+      obj.bucket = message.bucket;
+    }
+    if (message.fraction !== 0) {
+      obj.fraction = floatToJson(message.fraction);
+    }
+    if (message.keys !== 0) {
+      obj.keys = Math.round(message.keys);
+    }
+    if (message.bytes !== 0) {
+      obj.bytes = Math.round(message.bytes);
+    }
+    if (message.isTruncated !== false) {
+      obj.isTruncated = message.isTruncated;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<BucketSample>): BucketSample {
+    return BucketSample.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<BucketSample>): BucketSample {
+    const message = createBaseBucketSample();
+    message.bucket = object.bucket ?? "";
+    message.fraction = object.fraction ?? 0;
+    message.keys = object.keys ?? 0;
+    message.bytes = object.bytes ?? 0;
+    message.isTruncated = object.isTruncated ?? false;
     return message;
   },
 };

@@ -1,0 +1,151 @@
+/**
+ * Samples the size of each bucket when an operator asks for it, so that writes don't have to maintain a count. A node reads only the
+ * partitions for which it is the first replica. The samples of all nodes therefore never overlap, and they cover a small bucket in full.
+ */
+
+import type { ClusterLayout } from '../config/cluster-layout.ts';
+import { MalformedError } from '../core/binary.ts';
+import type { PartitionId } from '../core/identity.ts';
+import type { OwnerClass } from '../core/layout/owner-class.ts';
+import { recordKeysOf } from '../core/layout/record-key.ts';
+import type { Throttle } from '../core/rate-limit/throttle.ts';
+import { isLiveRecord } from '../core/scan/live-record.ts';
+import { type BackgroundService, TaskGroup } from '../env/background-service.ts';
+import type { Env } from '../env/env.ts';
+import type { BucketSample, BucketUsage } from '../gen/kindred/v1/diagnostic.ts';
+import type { Logger } from '../observe/log.ts';
+import { logFailure } from '../storage/log-failure.ts';
+import type { RecordStore, StoredEntry } from '../storage/stores/record-store.ts';
+
+interface BucketSamplerDependencies {
+  readonly env: Pick<Env, 'clock' | 'timers'>;
+  readonly log: Logger;
+  readonly layout: Pick<ClusterLayout, 'self' | 'partitions' | 'classes' | 'placementFor'>;
+  readonly records: Pick<RecordStore, 'blocksWithin'>;
+  readonly throttle: Throttle;
+  /** Whether the store started empty and still lacks keys of the class. */
+  readonly isSyncing: (ownerClass: OwnerClass) => boolean;
+}
+
+const reuseMs = 10_000;
+/** Each record costs at least this many bytes, so that the two limits below also bound the number of records. */
+const recordCostMin = 1024;
+/** A sample ends with the partition in which it reaches this cost, provided that it has `filledPartitionsMin`. */
+const costTarget = 2 * 2 ** 20;
+/** A sample ends at this cost, even within a partition. */
+const costMax = 64 * 2 ** 20;
+/** A key group lies in one partition, so a single partition with records says little about the others. */
+const filledPartitionsMin = 8;
+/** Even an empty partition costs a seek. All buckets share this limit. */
+const seeksMax = 65_536;
+
+export class BucketSampler implements BackgroundService {
+  readonly #deps: BucketSamplerDependencies;
+  readonly #tasks: TaskGroup;
+  #usage: BucketUsage = { isCounting: false, samples: [] };
+  #staleAtMs = Number.NEGATIVE_INFINITY;
+
+  constructor(dependencies: BucketSamplerDependencies) {
+    this.#deps = dependencies;
+    this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'sampling buckets'));
+  }
+
+  stop(): Promise<void> {
+    return this.#tasks.stop();
+  }
+
+  /** Returns the recent samples, or starts taking new ones. */
+  read(): BucketUsage {
+    if (!this.#usage.isCounting && this.#deps.env.clock.monotonicMs() >= this.#staleAtMs)
+      void this.#tasks.run((signal) => this.#sampleAll(signal));
+    return this.#usage;
+  }
+
+  async #sampleAll(signal: AbortSignal): Promise<void> {
+    const { env, layout, throttle, isSyncing } = this.#deps;
+    const samples: BucketSample[] = [];
+    this.#usage = { isCounting: true, samples: [] };
+    try {
+      for (const bucket of [...layout.classes.keys()]) {
+        const ownerClass = layout.classes.get(bucket);
+        if (signal.aborted || ownerClass === undefined || isSyncing(ownerClass)) continue;
+        const placement = layout.placementFor(ownerClass);
+        const partitions = placement
+          .ownedPartitions(layout.self.id)
+          .filter((partition) => placement.homes(partition)[0] === layout.self.id)
+          .slice(0, Math.ceil(seeksMax / layout.classes.size));
+        samples.push(await this.#sample(bucket, partitions));
+        await throttle.take(partitions.length, 0);
+      }
+    } finally {
+      this.#usage = { isCounting: false, samples };
+      this.#staleAtMs = env.clock.monotonicMs() + reuseMs;
+    }
+  }
+
+  async #sample(bucket: string, partitions: readonly PartitionId[]): Promise<BucketSample> {
+    const { env, layout, records, throttle } = this.#deps;
+    const tally = new Tally(env.clock.wallMicros());
+    const sampleOf = (covered: number): BucketSample => ({
+      bucket,
+      fraction: covered / layout.partitions,
+      keys: tally.keys,
+      bytes: tally.bytes,
+      isTruncated: false,
+    });
+    let complete = sampleOf(0);
+    let current = -1;
+    let filled = 0;
+    for await (const blocks of records.blocksWithin(partitions, recordKeysOf(bucket), partitions.length)) {
+      for (const { at, entries } of blocks) {
+        if (at !== current) {
+          complete = sampleOf(at);
+          if (tally.cost >= costTarget && filled >= filledPartitionsMin) return complete;
+          current = at;
+          filled++;
+        }
+        await throttle.take(entries.length, tally.add(entries));
+        if (tally.cost < costMax) continue;
+        // Leave out the unfinished partition, unless it holds most of what was found.
+        return 2 * complete.keys > tally.keys ? complete : { ...sampleOf(at), isTruncated: true };
+      }
+      if (this.#tasks.signal.aborted) return complete;
+    }
+    return sampleOf(partitions.length);
+  }
+}
+
+class Tally {
+  keys = 0;
+  bytes = 0;
+  /** Unlike `keys` and `bytes`, the cost includes deleted, expired and corrupt records. */
+  cost = 0;
+  readonly #nowMicros: number;
+
+  constructor(nowMicros: number) {
+    this.#nowMicros = nowMicros;
+  }
+
+  /** Returns the number of bytes that were read. */
+  add(entries: readonly StoredEntry[]): number {
+    let readBytes = 0;
+    for (const [recordKey, read] of entries) {
+      const bytes = recordKey.length + (read.kind === 'found' ? read.record.length : 0);
+      readBytes += bytes;
+      this.cost += Math.max(recordCostMin, bytes);
+      if (read.kind !== 'found' || !this.#isLive(read.record)) continue;
+      this.keys++;
+      this.bytes += bytes;
+    }
+    return readBytes;
+  }
+
+  #isLive(record: Uint8Array): boolean {
+    try {
+      return isLiveRecord(record, this.#nowMicros);
+    } catch (error) {
+      if (error instanceof MalformedError) return false;
+      throw error;
+    }
+  }
+}
