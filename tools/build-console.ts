@@ -31,7 +31,8 @@ export async function buildConsole(): Promise<void> {
   const { build } = await import('vite');
   await build({
     root: join(root, 'console'),
-    base: '/console/',
+    // Relative URLs keep the console working under a proxy's path prefix.
+    base: './',
     configFile: false,
     logLevel: 'warn',
     // Vitest sets NODE_ENV, which would otherwise select React's development build.

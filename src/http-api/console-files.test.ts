@@ -28,7 +28,7 @@ async function serve(name: string): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-test.for(['/console/', '/console/data/a.js?x=1', '/console/../secret', '/console/%2e%2e/secret'])(
+test.for(['/console/', '/console/data?key=a/b', '/console/..%2fsecret'])(
   '%s returns the page',
   async (path) => {
     expect(await send(await serve('dist'), path)).toMatchObject({
@@ -59,9 +59,18 @@ test.for([
   });
 });
 
-test('other requests are redirected or rejected', async () => {
+test.for([
+  ['/', 'console/'],
+  ['/console', 'console/'],
+  ['/console/data/?key=a', '../data?key=a'],
+  ['/console/../secret', '../'],
+  ['/console/%2e%2e/secret', '../'],
+] as const)('%s redirects to the relative URL %s', async ([path, location]) => {
+  expect(await send(await serve('dist'), path)).toMatchObject({ status: 302, headers: { location } });
+});
+
+test('other requests are rejected', async () => {
   const port = await serve('dist');
-  expect(await send(port, '/')).toMatchObject({ status: 302, headers: { location: '/console/' } });
   expect(await send(port, '/console/assets/../../secret')).toMatchObject({ status: 404 });
   expect(await send(port, '/console/', { method: 'PUT' })).toMatchObject({ status: 405 });
   expect(await send(await serve('missing'), '/console/')).toMatchObject({

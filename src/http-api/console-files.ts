@@ -81,8 +81,9 @@ export class ConsoleFiles {
         response,
         new Rejection(405, 'the console accepts only GET and HEAD. The API is under /v1/'),
       );
-    } else if (!requested.startsWith(prefix)) {
-      response.writeHead(302, { Location: prefix, 'Content-Length': 0 }).end();
+    } else if (path === indexPath && !/^\/console\/[^/]*$/.test(requested)) {
+      const location = pageUrlFrom(requested) + url.slice(requested.length);
+      response.writeHead(302, { Location: location, 'Content-Length': 0 }).end();
     } else if (!this.#files.has(indexPath)) {
       sendProblem(
         response,
@@ -120,4 +121,14 @@ export class ConsoleFiles {
     });
     response.end(body);
   }
+}
+
+/**
+ * Returns the relative URL of the nearest page. The node doesn't know which path prefix a proxy has removed, so all of the console's
+ * URLs are relative, and they resolve correctly only from a page that is directly below `/console/`.
+ */
+function pageUrlFrom(requested: string): string {
+  if (!requested.startsWith(prefix)) return 'console/';
+  const [page = '', ...deeper] = requested.slice(prefix.length).split('/');
+  return '../'.repeat(deeper.length) + (/^[a-z]+$/.test(page) ? page : '');
 }

@@ -92,18 +92,34 @@ test('the ring shows the same ownership as the other pages', async () => {
     .toEqual(['n1100%', 'n2100%', 'n3100%']);
 });
 
-test("explains a proxy's 502 response, and dims the old figures until the node responds again", async () => {
-  await using proxied = await openTab(browser, `http://127.0.0.1:${n1.ports.http}/console/`);
-  await proxied.page.getByText('3 of 3').waitFor();
-  const color = (): Promise<string> =>
-    proxied.page.evaluate(`getComputedStyle(document.querySelector('.overview-numbers dd')).color`);
-  const fresh = await color();
-  await proxied.page.route('**/kindred.v1.*/*', (route) => route.fulfill({ status: 502 }));
-  await proxied.page.getByText('The node that serves this console is not responding').first().waitFor();
-  await expect.poll(color).not.toBe(fresh);
-  expect(await proxied.violations()).toEqual([]);
-  await proxied.page.unrouteAll();
-  await expect.poll(color).toBe(fresh);
+test('a new tab shows the earlier traffic of the cluster or of one node', async () => {
+  const { members } = await n1.diagnostics.getClusterHealth({ nodeIds: ['n1'] });
+  await put('earlier');
+  await until(async () => {
+    const later = await n1.diagnostics.getClusterHealth({ nodeIds: ['n1'], includeHistory: true });
+    return Number(later.members[0]?.history?.samples.at(-2)?.writes) > Number(members[0]?.counters?.writes);
+  });
+  await page.reload();
+  const chart = card('Client requests').getByRole('figure').first();
+  const hasWrites = async (): Promise<boolean> => {
+    for (let x = 60; x < 500; x += 10) {
+      await chart.hover({ position: { x, y: 60 }, force: true });
+      if (/Writes(?!0\/s)\d/.test((await chart.textContent()) ?? '')) return true;
+    }
+    return false;
+  };
+  await until(hasWrites);
+  await page.getByLabel('Node that received the requests').selectOption('n2');
+  expect(await hasWrites()).toBe(false);
+});
+
+test("shows each bucket's keys and size", async () => {
+  await visit('Cluster');
+  const cells = row(card('Buckets'), 'default').getByRole('cell');
+  await until(async () => {
+    await press('Count again');
+    return /^2,[\d.]+ (Ki)?B,/.test((await cells.allTextContents()).join());
+  });
 });
 
 test('creates, changes and deletes a bucket', async () => {

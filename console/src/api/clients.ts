@@ -10,6 +10,7 @@ import { KeyValueService } from '../gen/kindred/v1/kv_pb.ts';
 import { OperationService } from '../gen/kindred/v1/operation_pb.ts';
 import { TopologyService } from '../gen/kindred/v1/topology_pb.ts';
 import { WatchService } from '../gen/kindred/v1/watch_pb.ts';
+import { rootUrl } from './root.ts';
 import { credentialHeaders } from './token.ts';
 
 const authorize: Interceptor = (next) => (request) => {
@@ -20,7 +21,7 @@ const authorize: Interceptor = (next) => (request) => {
 };
 
 /** gRPC-Web reports a failed call with HTTP status 200, so the browser doesn't log expected failures as errors. */
-const transport: Transport = createGrpcWebTransport({ baseUrl: location.origin, interceptors: [authorize] });
+const transport: Transport = createGrpcWebTransport({ baseUrl: rootUrl, interceptors: [authorize] });
 
 export const access: Client<typeof AccessService> = createClient(AccessService, transport);
 export const buckets: Client<typeof BucketService> = createClient(BucketService, transport);

@@ -4,7 +4,7 @@ import { failureOf } from './failure.ts';
 
 export const sessionKey: readonly string[] = ['session'];
 
-function isOutage(error: Error | null): boolean {
+export function isOutage(error: Error | null): boolean {
   return error !== null && [Code.Unavailable, Code.DeadlineExceeded].includes(failureOf(error).code);
 }
 

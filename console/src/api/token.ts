@@ -1,6 +1,9 @@
 /** The bearer token. It stays in this tab's session storage, so it never appears in a URL and is gone when the tab closes. */
 
-const storageKey = 'kindred.token';
+import { rootPath } from './root.ts';
+
+/** One host can serve several clusters under different prefixes, and each must get only its own token. */
+const storageKey = `kindred.token${rootPath}`;
 
 export function storedToken(): string | undefined {
   return sessionStorage.getItem(storageKey) ?? undefined;

@@ -3,6 +3,7 @@
 import { type ReactElement, useState } from 'react';
 import { Redirect, Route, Router, Switch } from 'wouter';
 import { useSearch } from 'wouter/use-browser-location';
+import { rootPath } from '../api/root.ts';
 import { usePermissions, useSession } from '../api/session.ts';
 import { AccessMode } from '../gen/kindred/v1/access_pb.ts';
 import { Page } from '../ui/page.tsx';
@@ -21,7 +22,7 @@ export function App(): ReactElement {
   }
   if (wantsSignIn) return <SignIn onCancel={() => setWantsSignIn(false)} />;
   return (
-    <Router base="/console" searchHook={useEscapedSearch} aroundNav={guardedNavigation}>
+    <Router base={`${rootPath}/console`} searchHook={useEscapedSearch} aroundNav={guardedNavigation}>
       <Layout onSignIn={() => setWantsSignIn(confirmDiscard())}>
         <Routes />
       </Layout>

@@ -3,7 +3,7 @@ import type { ReactElement } from 'react';
 export function Brand(): ReactElement {
   return (
     <span className="brand">
-      <img src="/console/icon.svg" alt="" width={26} height={26} />
+      <img src="icon.svg" alt="" width={26} height={26} />
       Kindred
     </span>
   );

@@ -7,6 +7,7 @@ import { AccessMode } from '../gen/kindred/v1/access_pb.ts';
 import { IconButton } from '../ui/button.tsx';
 import { Brand } from './brand.tsx';
 import { confirmDiscard } from './drafts.ts';
+import { OutageNotice } from './outage-notice.tsx';
 import { pages } from './pages.ts';
 import './shell.css';
 import { toggleTheme } from './theme.ts';
@@ -55,6 +56,7 @@ export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
         </div>
       </header>
       <main id="main" tabIndex={-1}>
+        <OutageNotice />
         {children}
       </main>
     </div>
@@ -65,5 +67,5 @@ export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
 function signOut(): void {
   if (!confirmDiscard()) return;
   storeToken(undefined);
-  location.assign('/console/');
+  location.assign('./');
 }

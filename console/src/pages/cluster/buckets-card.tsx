@@ -1,7 +1,8 @@
-import { Pencil, Plus, Trash2 } from 'lucide-react';
+import { Pencil, Plus, RefreshCw, Trash2 } from 'lucide-react';
 import { type ReactElement, useState } from 'react';
 import { Link } from 'wouter';
 import { useClusterStatus } from '../../api/cluster-status.ts';
+import { failureOf } from '../../api/failure.ts';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
@@ -11,6 +12,8 @@ import { Card, ScrollArea } from '../../ui/page.tsx';
 import { Loaded } from '../../ui/states.tsx';
 import { DeleteDialog, SettingsDialog } from './bucket-dialogs.tsx';
 import { valuesOf } from './bucket-settings.ts';
+import { type BucketSize, bucketSizeOf } from './bucket-sizes.ts';
+import { useBucketSamples } from './use-bucket-samples.ts';
 
 type OpenDialog =
   | { readonly kind: 'settings'; readonly bucket?: Bucket }
@@ -18,6 +21,7 @@ type OpenDialog =
 
 export function BucketsCard(): ReactElement {
   const buckets = useBuckets();
+  const samples = useBucketSamples();
   const dropped = useClusterStatus().data?.droppedBuckets ?? [];
   const mayCreate = usePermissions()
     .prefixes('administer')
@@ -27,13 +31,18 @@ export function BucketsCard(): ReactElement {
   return (
     <Card
       title="Buckets"
-      description="The keys in a bucket share its replication and consistency settings."
+      description="Each key counts once, however many replicas it has. A ~ marks an estimate from a sample."
       actions={
-        mayCreate ? (
-          <Button icon={Plus} onClick={() => setDialog({ kind: 'settings' })}>
-            Create a bucket
+        <>
+          <Button icon={RefreshCw} disabled={samples.isFetching} onClick={() => void samples.refetch()}>
+            {samples.isFetching ? 'Counting…' : 'Count again'}
           </Button>
-        ) : undefined
+          {mayCreate && (
+            <Button icon={Plus} onClick={() => setDialog({ kind: 'settings' })}>
+              Create a bucket
+            </Button>
+          )}
+        </>
       }
     >
       <Loaded query={buckets}>
@@ -43,6 +52,8 @@ export function BucketsCard(): ReactElement {
               <thead>
                 <tr>
                   <th>Bucket</th>
+                  <th className="number">Keys</th>
+                  <th className="number">Size</th>
                   <th>Conflict policy</th>
                   <th className="number">Replicas</th>
                   <th>Reads</th>
@@ -57,13 +68,23 @@ export function BucketsCard(): ReactElement {
               </thead>
               <tbody>
                 {list.map((bucket) => (
-                  <BucketRow key={bucket.name} bucket={bucket} onOpen={setDialog} />
+                  <BucketRow
+                    key={bucket.name}
+                    bucket={bucket}
+                    size={bucketSizeOf(samples.data ?? [], bucket.name)}
+                    onOpen={setDialog}
+                  />
                 ))}
               </tbody>
             </table>
           </ScrollArea>
         )}
       </Loaded>
+      {samples.isError && (
+        <p className="muted cluster-text">
+          The keys could not be counted. {failureOf(samples.error).message}
+        </p>
+      )}
       {dropped.length > 0 && (
         <p className="muted cluster-text">
           The nodes are still deleting the keys of {listText(dropped)}. You can reuse a name after its keys
@@ -78,9 +99,11 @@ export function BucketsCard(): ReactElement {
 
 function BucketRow({
   bucket,
+  size,
   onOpen,
 }: {
   readonly bucket: Bucket;
+  readonly size: BucketSize;
   onOpen(dialog: OpenDialog): void;
 }): ReactElement {
   const { may, prefixes } = usePermissions();
@@ -95,6 +118,8 @@ function BucketRow({
           name
         )}
       </th>
+      <td className="number">{size.keys}</td>
+      <td className="number">{size.bytes}</td>
       <td>{values.conflict_policy}</td>
       <td className="number" title={values.copies || undefined}>
         {values.copies || values.replication}

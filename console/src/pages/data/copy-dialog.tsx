@@ -1,6 +1,7 @@
 import { Check, Copy } from 'lucide-react';
 import { type ReactElement, useRef, useState } from 'react';
 import { useTopology } from '../../api/queries.ts';
+import { rootUrl } from '../../api/root.ts';
 import { useSession } from '../../api/session.ts';
 import { AccessMode } from '../../gen/kindred/v1/access_pb.ts';
 import { NodeState } from '../../gen/kindred/v1/topology_pb.ts';
@@ -26,7 +27,7 @@ export function CopyDialog({ address, onClose }: CopyDialogProps): ReactElement 
       <Loaded query={useTopology()}>
         {({ nodes }) => {
           const endpoint = (nodes.find(({ state }) => state === NodeState.UP) ?? nodes[0])?.address ?? '';
-          const text = snippet(tool, address, { origin: location.origin, endpoint, needsToken });
+          const text = snippet(tool, address, { origin: rootUrl, endpoint, needsToken });
           return (
             <Snippet key={tool} text={text} onClose={onClose}>
               {`This ${isLibrary ? 'code' : 'command'} reads the key.`}

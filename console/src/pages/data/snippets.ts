@@ -9,7 +9,7 @@ export const tools = ['curl', 'grpcurl', 'CLI', 'TypeScript', 'Python', 'Go', 'J
 export type Tool = (typeof tools)[number];
 
 export interface Connection {
-  /** The origin of the HTTP API. */
+  /** The origin of the HTTP API, followed by the path prefix of a proxy, if any. */
   readonly origin: string;
   /** The gRPC address of a node. */
   readonly endpoint: string;

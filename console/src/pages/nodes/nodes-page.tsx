@@ -146,7 +146,7 @@ function Disk({
   const used = 1 - Number(diskFreeBytes) / Number(diskTotalBytes);
   return (
     <Meter fraction={used} color={used > 0.9 ? 'var(--danger)' : 'var(--text-muted)'}>
-      {sizeText(diskFreeBytes)} free
+      {sizeText(diskFreeBytes)} free of {sizeText(diskTotalBytes)}
     </Meter>
   );
 }

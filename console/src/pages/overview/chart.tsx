@@ -102,7 +102,7 @@ function optionsOf(spec: ChartSpec, element: HTMLElement, onHover: (index?: numb
         time: false,
         range: ({ data: [times] }) => {
           const last = times[times.length - 1] ?? Date.now() / 1000;
-          return [Math.min(times[1] ?? last, last - 30), last];
+          return [Math.min(times[0] ?? last, last - 30), last];
         },
       },
       y: { range: (_plot, _min, max) => [0, Math.max(1, 1.15 * (max ?? 0))] },
@@ -112,7 +112,7 @@ function optionsOf(spec: ChartSpec, element: HTMLElement, onHover: (index?: numb
         ...axis,
         size: 22,
         space: 90,
-        incrs: [10, 15, 30, 60, 120, 300],
+        incrs: [10, 15, 30, 60, 120, 180, 300, 600],
         grid: { show: false },
         // A label at the right edge would be cut off.
         values: (plot, times) =>

@@ -1,6 +1,7 @@
 /** Answers the question "Is the cluster healthy?". */
 
 import type { ReactElement } from 'react';
+import { useSearchParams } from 'wouter';
 import { useHealth, useTopology } from '../../api/queries.ts';
 import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
 import { NodeState, type Topology } from '../../gen/kindred/v1/topology_pb.ts';
@@ -13,7 +14,7 @@ import './overview.css';
 import { RegionsCard } from './regions-card.tsx';
 import { RingCard } from './ring-card.tsx';
 import type { Point } from './traffic.ts';
-import { useTraffic } from './use-traffic.ts';
+import { useTraffic, useTrafficHistory } from './use-traffic.ts';
 import { VerdictBanner } from './verdict-banner.tsx';
 
 const compact = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 });
@@ -90,13 +91,37 @@ function Overview({ topology, health, isStale }: OverviewProps): ReactElement {
       <RegionsCard nodes={topology.nodes} members={health.members} />
       <div className="overview-main">
         <RingCard topology={topology} />
-        <Card title="Client requests">
-          {charts.map((spec) => (
-            <Chart key={spec.title} spec={spec} points={points} />
-          ))}
-        </Card>
+        <TrafficCard members={health.members} />
       </div>
     </>
+  );
+}
+
+function TrafficCard({ members }: { readonly members: readonly MemberHealth[] }): ReactElement {
+  const [parameters, setParameters] = useSearchParams();
+  const selected = members.find(({ nodeId }) => nodeId === parameters.get('node'))?.nodeId;
+  const points = useTraffic(selected);
+  useTrafficHistory(members);
+  return (
+    <Card
+      title="Client requests"
+      actions={
+        <select
+          aria-label="Node that received the requests"
+          value={selected ?? ''}
+          onChange={({ target: { value } }) => setParameters(value === '' ? {} : { node: value })}
+        >
+          <option value="">All nodes</option>
+          {members.map(({ nodeId }) => (
+            <option key={nodeId}>{nodeId}</option>
+          ))}
+        </select>
+      }
+    >
+      {charts.map((spec) => (
+        <Chart key={spec.title} spec={spec} points={points} />
+      ))}
+    </Card>
   );
 }
 

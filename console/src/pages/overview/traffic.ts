@@ -1,4 +1,4 @@
-/** Derives the cluster's request rates and latency percentiles from the members' counters. */
+/** Derives request rates and latency percentiles from the members' counters. */
 
 import { durationMs, timestampMs } from '@bufbuild/protobuf/wkt';
 import type { MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
@@ -13,52 +13,97 @@ export interface Point {
   readonly p99: number | null;
 }
 
-export interface Traffic {
-  readonly points: readonly Point[];
-  /** The latest report of each member. */
-  readonly reports: ReadonlyMap<string, MemberHealth>;
+/** A member's totals at one point in time. */
+interface Sample {
+  /** The time on the browser's clock, so that the members' clocks don't have to agree. */
+  readonly atMs: number;
+  readonly startMs: number;
+  readonly uptimeMs: number;
+  readonly counters: Readonly<Record<'reads' | 'writes' | 'errors', bigint>>;
+  readonly boundsMs: readonly number[];
+  readonly latencyCounts: readonly bigint[];
 }
 
-export const noTraffic: Traffic = { points: [], reports: new Map() };
+export interface Traffic {
+  readonly nowMs: number;
+  /** The samples of each member, oldest first. */
+  readonly members: ReadonlyMap<string, readonly Sample[]>;
+}
 
-const historyMs = 300_000;
+export const noTraffic: Traffic = { nowMs: 0, members: new Map() };
+
+const historyMs = 15 * 60_000;
+const stepMs = 5000;
 /** An average over a longer time, such as while the tab was hidden, would be mistaken for the current rate. */
-const intervalMsMax = 10_000;
+const intervalMsMax = 15_000;
 const unknown = { reads: null, writes: null, errors: null, p50: null, p99: null };
 
-export function withSample(traffic: Traffic, members: readonly MemberHealth[], atMs: number): Traffic {
-  const reports = new Map<string, MemberHealth>();
-  const intervals: Interval[] = [];
-  for (const member of members) {
-    const before = traffic.reports.get(member.nodeId);
-    reports.set(member.nodeId, member.error === undefined ? member : (before ?? member));
-    const seconds = before === undefined ? undefined : secondsBetween(before, member);
-    if (before !== undefined && seconds !== undefined) intervals.push({ before, after: member, seconds });
+/** Adds the reports that arrived at `nowMs`. A member's own history replaces the samples for the time that it covers. */
+export function withReports(traffic: Traffic, reports: readonly MemberHealth[], nowMs: number): Traffic {
+  const added = new Map(reports.map((report) => [report.nodeId, samplesOf(report, nowMs)]));
+  const members = new Map(added);
+  for (const [id, samples] of traffic.members) {
+    const fresh = added.get(id) ?? [];
+    const untilMs = fresh[0]?.atMs ?? nowMs;
+    members.set(id, [...samples.filter(({ atMs }) => atMs >= nowMs - historyMs && atMs < untilMs), ...fresh]);
   }
-  // The second condition drops points from the future if the computer's clock is set back.
-  const kept = traffic.points.filter((point) => point.atMs > atMs - historyMs && point.atMs < atMs);
-  return { reports, points: [...kept, { atMs, ...(intervals.length === 0 ? unknown : measure(intervals)) }] };
+  return { nowMs, members };
+}
+
+function samplesOf({ startTime, uptime, counters, latency, history }: MemberHealth, nowMs: number): Sample[] {
+  if (!startTime || !uptime || !counters) return [];
+  const startMs = timestampMs(startTime);
+  const boundsMs = latency.map(({ upperBound }) =>
+    upperBound ? Number(upperBound.seconds) * 1000 + upperBound.nanos / 1e6 : Infinity,
+  );
+  const latest = { ...counters, uptime, latencyCounts: latency.map(({ count }) => count) };
+  return [...(history?.samples ?? []), latest].map((totals) => {
+    const uptimeMs = durationMs(totals.uptime ?? uptime);
+    const atMs = nowMs - durationMs(uptime) + uptimeMs;
+    return { atMs, startMs, uptimeMs, counters: totals, boundsMs, latencyCounts: totals.latencyCounts };
+  });
+}
+
+/** Returns a point for every five seconds and one for the present, for one member or for all of them. */
+export function pointsOf({ nowMs, members }: Traffic, nodeId?: string): readonly Point[] {
+  const series = nodeId === undefined ? [...members.values()] : [members.get(nodeId) ?? []];
+  const firstMs = Math.max(nowMs - historyMs, Math.min(...series.map(([first]) => first?.atMs ?? nowMs)));
+  const times: number[] = [];
+  for (let atMs = firstMs - (firstMs % stepMs) + stepMs; atMs < nowMs; atMs += stepMs) times.push(atMs);
+  times.push(nowMs);
+  const byMember = series.map((samples) => intervalsAt(times, samples));
+  return times.map((atMs, index) => {
+    const intervals = byMember.flatMap((ofMember) => ofMember[index] ?? []);
+    return { atMs, ...(intervals.length === 0 ? unknown : measure(intervals)) };
+  });
 }
 
 interface Interval {
-  readonly before: MemberHealth;
-  readonly after: MemberHealth;
+  readonly before: Sample;
+  readonly after: Sample;
   readonly seconds: number;
 }
 
-/** Returns undefined if the two reports can't be compared, for example because the member restarted. */
-function secondsBetween(before: MemberHealth, after: MemberHealth): number | undefined {
-  if (!before.startTime || !after.startTime || !before.uptime || !after.uptime) return undefined;
-  if (timestampMs(before.startTime) !== timestampMs(after.startTime)) return undefined;
-  const ms = durationMs(after.uptime) - durationMs(before.uptime);
-  return ms > 0 && ms <= intervalMsMax ? ms / 1000 : undefined;
+/** Returns the interval of about one step that contains each time, unless the member restarted or didn't report. */
+function intervalsAt(times: readonly number[], samples: readonly Sample[]): (Interval | undefined)[] {
+  let [from, to] = [0, 0];
+  return times.map((atMs) => {
+    while ((samples[to]?.atMs ?? Infinity) < atMs) to++;
+    const after = samples[to];
+    if (after === undefined) return undefined;
+    while ((samples[from + 1]?.atMs ?? Infinity) <= after.atMs - stepMs) from++;
+    const before = samples[from] as Sample;
+    const ms = after.uptimeMs - before.uptimeMs;
+    const isComparable = before.startMs === after.startMs && ms > 0 && ms <= intervalMsMax;
+    return isComparable ? { before, after, seconds: ms / 1000 } : undefined;
+  });
 }
 
 function measure(intervals: readonly Interval[]): Omit<Point, 'atMs'> {
   const rate = (name: 'reads' | 'writes' | 'errors'): number =>
     intervals.reduce(
       (sum, { before, after, seconds }) =>
-        sum + Number((after.counters?.[name] ?? 0n) - (before.counters?.[name] ?? 0n)) / seconds,
+        sum + Number(after.counters[name] - before.counters[name]) / seconds,
       0,
     );
   const histogram = histogramOf(intervals);
@@ -78,9 +123,9 @@ function histogramOf(intervals: readonly Interval[]): Histogram {
   const counts = new Map<number, number>();
   for (const { before, after } of intervals) {
     let faster = 0;
-    for (const [index, { upperBound, count }] of after.latency.entries()) {
-      const bound = upperBound ? Number(upperBound.seconds) * 1000 + upperBound.nanos / 1e6 : Infinity;
-      const added = Number(count - (before.latency[index]?.count ?? 0n));
+    for (const [index, count] of after.latencyCounts.entries()) {
+      const bound = after.boundsMs[index] ?? Infinity;
+      const added = Number(count - (before.latencyCounts[index] ?? 0n));
       counts.set(bound, (counts.get(bound) ?? 0) + added - faster);
       faster = added;
     }

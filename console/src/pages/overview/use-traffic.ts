@@ -1,9 +1,15 @@
-/** Records every health response, whichever page requested it, so that the charts keep their history across pages. */
+/**
+ * Records every health response, whichever page requested it. The charts therefore also keep the history of a member that has
+ * since died, or that runs a release without a history of its own.
+ */
 
-import { useSyncExternalStore } from 'react';
+import { useQuery } from '@tanstack/react-query';
+import { useMemo, useSyncExternalStore } from 'react';
+import { diagnostics } from '../../api/clients.ts';
+import { timeoutMs } from '../../api/queries.ts';
 import { queryClient } from '../../api/query-client.ts';
-import type { GetClusterHealthResponse } from '../../gen/kindred/v1/diagnostic_pb.ts';
-import { noTraffic, type Point, withSample } from './traffic.ts';
+import type { GetClusterHealthResponse, MemberHealth } from '../../gen/kindred/v1/diagnostic_pb.ts';
+import { noTraffic, type Point, pointsOf, withReports } from './traffic.ts';
 
 const cache = queryClient.getQueryCache();
 let traffic = noTraffic;
@@ -11,9 +17,25 @@ let traffic = noTraffic;
 cache.subscribe((event) => {
   if (event.type !== 'updated' || event.query.queryKey[0] !== 'health') return;
   if (event.action.type !== 'success') return;
-  traffic = withSample(traffic, (event.query.state.data as GetClusterHealthResponse).members, Date.now());
+  traffic = withReports(traffic, (event.query.state.data as GetClusterHealthResponse).members, Date.now());
 });
 
-export function useTraffic(): readonly Point[] {
-  return useSyncExternalStore(cache.subscribe, () => traffic.points);
+/** Fetches the members' history when the page opens or becomes visible, and again if a reporting member was left out. */
+export function useTrafficHistory(members: readonly MemberHealth[]): void {
+  const reporting = (reports: readonly MemberHealth[]): string[] =>
+    reports.filter(({ error }) => error === undefined).map(({ nodeId }) => nodeId);
+  useQuery({
+    queryKey: ['health', 'history'],
+    queryFn: ({ signal }) => diagnostics.getClusterHealth({ includeHistory: true }, { signal, timeoutMs }),
+    refetchInterval: ({ state }) => {
+      const loaded = state.status === 'error' ? [] : reporting(state.data?.members ?? []);
+      return reporting(members).some((id) => !loaded.includes(id)) && 5000;
+    },
+  });
+}
+
+/** Returns the traffic of one member, or of the whole cluster. */
+export function useTraffic(nodeId?: string): readonly Point[] {
+  const current = useSyncExternalStore(cache.subscribe, () => traffic);
+  return useMemo(() => pointsOf(current, nodeId), [current, nodeId]);
 }

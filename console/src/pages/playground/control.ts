@@ -41,7 +41,7 @@ export async function perform(action: Action): Promise<ActionResult> {
 
 async function call<Result>(path: string, init: RequestInit): Promise<Result> {
   const headers = { 'content-type': 'application/json', ...credentialHeaders() };
-  const response = await fetch(`/playground/${path}`, { ...init, headers }).catch((cause: unknown) => {
+  const response = await fetch(`../playground/${path}`, { ...init, headers }).catch((cause: unknown) => {
     throw new Error('The kindred dev process is not responding', { cause });
   });
   const body = await response.json();

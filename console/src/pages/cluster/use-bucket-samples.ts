@@ -1,0 +1,26 @@
+import { type UseQueryResult, useQuery } from '@tanstack/react-query';
+import { diagnostics } from '../../api/clients.ts';
+import { timeoutMs } from '../../api/queries.ts';
+import type { BucketSample } from '../../gen/kindred/v1/diagnostic_pb.ts';
+
+const pollMs = 500;
+
+/** Sampling reads from the members' disks, so this query runs only when the page opens or the user asks. */
+export function useBucketSamples(): UseQueryResult<readonly BucketSample[]> {
+  return useQuery({
+    queryKey: ['bucket-samples'],
+    async queryFn({ signal }) {
+      const samples: BucketSample[] = [];
+      let nodeIds: string[] = [];
+      for (;;) {
+        const request = { nodeIds, includeBucketUsage: true };
+        const { members } = await diagnostics.getClusterHealth(request, { signal, timeoutMs });
+        for (const { bucketUsage } of members) samples.push(...(bucketUsage?.samples ?? []));
+        nodeIds = members.filter(({ bucketUsage }) => bucketUsage?.isCounting).map(({ nodeId }) => nodeId);
+        if (nodeIds.length === 0) return samples;
+        await new Promise((resolve) => setTimeout(resolve, pollMs));
+      }
+    },
+    refetchOnWindowFocus: false,
+  });
+}
