@@ -1,0 +1,38 @@
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, test } from 'vitest';
+import { logOf, runStep } from './run-step.ts';
+import type { Step } from './steps.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'kindred-ci-'));
+afterAll(() => rmSync(folder, { recursive: true }));
+
+const shell = (script: string): Step => ({ name: 'step', phase: 'check', command: ['bash', '-c', script] });
+const log = () => readFileSync(logOf({ name: 'step' }, folder), 'utf8');
+const never = new AbortController().signal;
+
+describe.runIf(process.platform === 'linux')('a step', () => {
+  test('passes or fails with its command, and logs the output', async () => {
+    expect(await runStep(shell('true'), folder, never)).toMatchObject({ hasPassed: true });
+    expect(await runStep(shell('echo a; echo b >&2; false'), folder, never)).toMatchObject({
+      hasPassed: false,
+    });
+    expect(log()).toBe('a\nb\n');
+  });
+
+  test('fails if it should have run tests, but ran none', async () => {
+    const result = await runStep({ ...shell('true'), isVitest: true }, folder, never);
+    expect(result.hasPassed).toBe(false);
+  });
+
+  test('stops its descendants when the run is interrupted', async () => {
+    const interruption = new AbortController();
+    const step = shell('(trap "echo stopped; exit" TERM; sleep 600 & echo started; wait) & wait');
+    const result = runStep(step, folder, interruption.signal);
+    await expect.poll(log).toContain('started');
+    interruption.abort();
+    expect(await result).toMatchObject({ hasPassed: false });
+    await expect.poll(log).toContain('stopped');
+  });
+});

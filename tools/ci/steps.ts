@@ -1,0 +1,182 @@
+/** The steps of CI. The release run includes all of them, and the gate includes those that have a `gate` field. */
+
+/** Phases run one after another, so that no compiler or simulator slows down the gate's real clusters. */
+export const phases = ['install', 'check', 'quick', 'clients', 'clusters', 'benchmark'] as const;
+export type Phase = (typeof phases)[number];
+
+export interface Step {
+  readonly name: string;
+  readonly phase: Phase;
+  readonly command: readonly string[];
+  /** True if the command runs Vitest, and so can write a report of its tests. */
+  readonly isVitest?: boolean;
+  /** True if the step runs at a low priority, alongside the other steps of its phase. */
+  readonly isBackground?: boolean;
+  /** The arguments of `.ci/install` that must run first. */
+  readonly needs?: readonly string[];
+  /** The gate runs the step either always, or if a file has changed whose path starts with one of these prefixes. */
+  readonly gate?: 'always' | readonly string[];
+}
+
+/** The static checks and the quick tests already cover the TypeScript client. */
+const otherClients: readonly string[] = ['rust', 'java', 'go', 'python'];
+const packages = ['system-packages', 'conda-packages'];
+
+function npm(script: string, ...args: readonly string[]): string[] {
+  return ['npm', 'run', '--silent', script, '--', ...args];
+}
+
+/** The seeds are fixed, so a commit always passes or always fails. They produce different histories whenever the code changes. */
+function seeds(first: number, count: number, ...flags: readonly string[]): string[] {
+  return npm('simulate', '--first', `${first}`, '--seeds', `${count}`, '--jobs', '1', ...flags);
+}
+
+function inputsOf(client: string): string[] {
+  return [`clients/${client}/`, 'clients/conformance/', 'proto/kindred/v1/'];
+}
+
+function integration(...names: readonly string[]): string[] {
+  return names.map((name) => `test/integration/${name}.test.ts`);
+}
+
+const staticChecks: readonly Omit<Step, 'phase'>[] = [
+  { name: 'static-checks', command: npm('check', '--without-tests') },
+  { name: 'lint-rust', command: ['clients/rust/run/lint'] },
+  { name: 'lint-java', command: ['clients/java/run/lint'] },
+  { name: 'lint-python', command: ['clients/python/run/lint'] },
+  { name: 'lint-go', command: ['clients/go/run/lint'], needs: ['go'] },
+  { name: 'seeds', command: seeds(1, 30) },
+  { name: 'seeds-regions', command: seeds(1, 17, '--profile', 'regions') },
+  { name: 'seeds-upgrade', command: seeds(1, 8, '--profile', 'upgrade') },
+  { name: 'lint-workflows', command: ['actionlint'], needs: ['conda-packages'] },
+];
+
+/** A step that runs the slow tests of some files. A path that ends with a slash selects a directory. */
+interface TestGroup extends Pick<Step, 'name' | 'needs' | 'gate'> {
+  readonly paths: readonly string[];
+  /** Selects tests by their names. */
+  readonly pattern?: string;
+}
+
+const conformance = [
+  'clients/conformance/conformance.test.ts',
+  'clients/conformance/certificate-mistakes.test.ts',
+];
+const clients = [...otherClients, 'typescript'];
+
+/** Long groups come first, so that the release run's jobs finish at about the same time. */
+export const testGroups: readonly TestGroup[] = [
+  { name: 'survival', paths: integration('survival', 'region-survival', 'chaos'), needs: otherClients },
+  {
+    name: 'developer-docs',
+    paths: integration('tour', 'develop-pages'),
+    needs: otherClients,
+    gate: ['docs/get-started/', 'docs/develop/', 'docs/concepts/'],
+  },
+  {
+    name: 'operator-docs',
+    paths: integration(
+      'access-control-page',
+      'backup-page',
+      'growing-page',
+      'operating-pages',
+      'proxies-page',
+      'regions-page',
+      'security-page',
+    ),
+    gate: ['docs/operating/'],
+  },
+  { name: 'console', paths: ['test/console/'], gate: ['console/', 'test/console/'] },
+  { name: 'deploy', paths: ['test/deploy/'], gate: ['deploy/', 'test/deploy/'] },
+  ...clients.map((client) => ({
+    name: `conformance-${client}`,
+    paths: conformance,
+    pattern: String.raw`\b${client}\b`,
+    needs: [client],
+    gate: inputsOf(client),
+  })),
+  {
+    name: 'conformance-shared',
+    paths: conformance,
+    pattern: String.raw`^(?!.*\b(${clients.join('|')})\b)`,
+    needs: [...otherClients, 'ghz'],
+    gate: otherClients.flatMap(inputsOf),
+  },
+  { name: 'test-typescript', paths: ['clients/typescript/'], gate: inputsOf('typescript') },
+  { name: 'recipes', paths: ['clients/conformance/recipes.test.ts'], gate: ['clients/recipes/'] },
+  // These groups cover what the simulator replaces.
+  { name: 'disks', paths: integration('crash'), gate: 'always' },
+  { name: 'sockets', paths: integration('http-limits', 'tracing'), gate: 'always' },
+  { name: 'tls', paths: integration('secure-dev', 'http-tls'), gate: 'always' },
+  { name: 'browser', paths: ['test/console/sign-in.test.ts'], gate: 'always' },
+  { name: 'server-package', paths: integration('package'), gate: 'always' },
+];
+
+/** Between them, these groups run every slow test that no other group lists. A new test therefore can't be left out. */
+const remainingGroups: readonly TestGroup[] = [
+  { name: 'integration', paths: ['test/integration/'], needs: ['otlp-receiver', 'schemathesis'] },
+  { name: 'other-tests', paths: [], needs: otherClients },
+];
+const allGroups = [...remainingGroups, ...testGroups];
+
+/** Leaves out the files that another group lists more specifically. */
+function testStep({ paths, pattern, needs = [], ...step }: TestGroup): Step {
+  const isInside = (other: string): boolean =>
+    paths.length === 0 || paths.some((path) => other !== path && other.startsWith(path));
+  const excluded = new Set(allGroups.flatMap((group) => group.paths).filter(isInside));
+  const filters = [
+    ...paths,
+    ...[...excluded].map((path) => `--exclude=${path.endsWith('/') ? `${path}**` : path}`),
+    ...(pattern === undefined ? [] : [`--testNamePattern=${pattern}`]),
+  ];
+  const command = npm('test:slow', ...filters, '--maxWorkers=1');
+  return { ...step, phase: 'clusters', command, isVitest: true, needs: [...packages, ...needs] };
+}
+
+/** These steps use virtual time. The release run lets them have the CPU time that the clusters spend waiting. */
+const simulations: readonly Omit<Step, 'phase'>[] = [
+  { name: 'planted-bugs', command: npm('simulate:broken', '--jobs', '1') },
+  { name: 'more-seeds', command: seeds(31, 70) },
+  { name: 'more-seeds-regions', command: seeds(18, 43, '--profile', 'regions') },
+  { name: 'more-seeds-upgrade', command: seeds(9, 32, '--profile', 'upgrade') },
+  { name: 'node-versions', command: npm('simulate:hashes', '--first', '1', '--seeds', '20') },
+];
+
+export const steps: readonly Step[] = [
+  ...staticChecks.map((step): Step => ({ ...step, phase: 'check', gate: 'always' })),
+  ...clients.map(
+    (client): Step => ({
+      name: `released-programs-${client}`,
+      phase: 'clients',
+      command: ['node_modules/.bin/node', 'tools/released-programs.ts', client],
+      needs: [client],
+      gate: inputsOf(client),
+    }),
+  ),
+  {
+    name: 'quick-tests',
+    phase: 'quick',
+    command: ['npm', 'test', '--silent', '--'],
+    isVitest: true,
+    needs: packages,
+    gate: 'always',
+  },
+  ...otherClients.map(
+    (client): Step => ({
+      name: `test-${client}`,
+      phase: 'clients',
+      command: [`clients/${client}/run/test`],
+      needs: [client],
+      gate: inputsOf(client),
+    }),
+  ),
+  ...allGroups.map(testStep),
+  {
+    name: 'client-mutations',
+    phase: 'clusters',
+    command: npm('conformance', '--mutate', 'all', '--client', 'typescript'),
+  },
+  ...simulations.map((step): Step => ({ ...step, phase: 'clusters', isBackground: true })),
+  // The benchmark compares the cost of each call, relative to a no-op, with bench/ratios.json.
+  { name: 'benchmark', phase: 'benchmark', command: npm('bench', '--quick', '--check'), needs: packages },
+];

@@ -1,0 +1,24 @@
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { root } from '../command.ts';
+import { type StepResult, testsNeverRun, totalsLine } from './summary.ts';
+
+function step(hasPassed: boolean, ...statuses: readonly string[]): StepResult {
+  const assertionResults = statuses.map((status, index) => ({ status, fullName: `test ${index}` }));
+  const file = { name: join(root, 'a.test.ts'), startTime: 0, endTime: 0, assertionResults };
+  return { name: 'step', hasPassed, seconds: 0, files: [file] };
+}
+
+test.each([
+  ['passed tests', [step(true, 'passed', 'skipped'), step(true, 'passed')], '2 passed, 0 failed'],
+  ['failed tests', [step(false, 'passed', 'failed', 'failed')], '1 passed, 2 failed'],
+  ['an error outside of the tests', [step(false, 'passed')], '1 passed, 1 failed'],
+  ['failed steps without tests', [step(false), step(false)], '0 passed, 2 failed'],
+])('counts %s', (_, results, line) => {
+  expect(totalsLine(results)).toBe(line);
+});
+
+test('reports a test only if every step skipped it', () => {
+  const results = [step(true, 'passed', 'skipped', 'skipped'), step(true, 'skipped', 'passed', 'skipped')];
+  expect(testsNeverRun(results)).toEqual(['a.test.ts: test 2']);
+});

@@ -1,0 +1,61 @@
+/** Summarizes a run of CI. */
+import { relative } from 'node:path';
+import { root } from '../command.ts';
+
+/** One file in Vitest's JSON report. */
+export interface TestFile {
+  readonly name: string;
+  /** The start of the file's first test and the end of its last test, in milliseconds. */
+  readonly startTime: number;
+  readonly endTime: number;
+  readonly assertionResults: readonly { readonly status: string; readonly fullName: string }[];
+}
+
+export interface StepResult {
+  readonly name: string;
+  readonly hasPassed: boolean;
+  readonly seconds: number;
+  /** This is empty if the step doesn't run Vitest, or if Vitest crashed. */
+  readonly files: readonly TestFile[];
+}
+
+const slowestFilesMax = 10;
+
+export function resultLine({ name, hasPassed, seconds }: StepResult): string {
+  return `${hasPassed ? 'ok  ' : 'FAIL'} ${String(seconds).padStart(5)} s  ${name}`;
+}
+
+/** Counts tests. A step that failed without a failed test counts as one failure. */
+export function totalsLine(results: readonly StepResult[]): string {
+  let passed = 0;
+  let failed = 0;
+  for (const { files, hasPassed } of results) {
+    const statuses = files.flatMap((file) => file.assertionResults.map(({ status }) => status));
+    passed += statuses.filter((status) => status === 'passed').length;
+    failed += Math.max(statuses.filter((status) => status === 'failed').length, hasPassed ? 0 : 1);
+  }
+  return `${passed} passed, ${failed} failed`;
+}
+
+/** Returns the tests that some step listed, but that no step executed. */
+export function testsNeverRun(results: readonly StepResult[]): string[] {
+  const listed = new Set<string>();
+  const executed = new Set<string>();
+  for (const file of results.flatMap(({ files }) => files)) {
+    for (const { status, fullName } of file.assertionResults) {
+      const test = `${relative(root, file.name)}: ${fullName}`;
+      listed.add(test);
+      if (status === 'passed' || status === 'failed') executed.add(test);
+    }
+  }
+  return [...listed].filter((test) => !executed.has(test));
+}
+
+export function slowestFiles(results: readonly StepResult[]): string[] {
+  return results
+    .flatMap(({ files }) => files)
+    .map(({ name, startTime, endTime }) => ({ name, seconds: Math.round((endTime - startTime) / 1000) }))
+    .sort((a, b) => b.seconds - a.seconds)
+    .slice(0, slowestFilesMax)
+    .map(({ name, seconds }) => `${String(seconds).padStart(10)} s  ${relative(root, name)}`);
+}
