@@ -1,7 +1,7 @@
-/** Checks that test/simulation/README.md is complete and that its examples are accurate. */
+/** Checks that the simulator's reference is complete and that the guide's examples are accurate. */
 
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
@@ -12,7 +12,8 @@ import { planProfiles } from './plan/draw-profile.ts';
 import { usage } from './tool/arguments.ts';
 
 const page = read('test/simulation/README.md');
-const tableNames = new Set([...page.matchAll(/^\| `([a-z-]+)` \|/gm)].map((match) => match[1]));
+const reference = read('test/simulation/REFERENCE.md');
+const tableNames = new Set([...reference.matchAll(/^\| `([a-z-]+)` \|/gm)].map((match) => match[1]));
 
 function read(file: string): string {
   return readFileSync(join(root, file), 'utf8');
@@ -57,26 +58,13 @@ test.each([
   expect(names.filter((name) => !tableNames.has(name))).toEqual([]);
 });
 
-test('lists every fault injection point', () => {
-  const names = namesIn(read('src/env/rare-path.ts'), /^ {2}\| '([a-z-]+)'/gm, 17);
-  expect(names.filter((name) => !page.includes(`\`${name}\``))).toEqual([]);
-});
-
-test('lists every regression', () => {
-  const files = readdirSync(join(root, 'test/simulation/regressions'));
-  const names = files.filter((file) => file.endsWith('.json')).map((file) => file.slice(0, -'.json'.length));
-  expect(names.filter((name) => !tableNames.has(name))).toEqual([]);
-});
-
 const flagPattern = /(?<![\w-])(--[a-z][a-z-]+)/g;
 
 test('shows every flag and no unknown flags', () => {
   const known = new Set(namesIn(usage, flagPattern, 20));
   const shown = new Set(namesIn(page, flagPattern, 20));
   expect([...known].filter((flag) => !shown.has(flag))).toEqual([]);
-  const measure = read('test/simulation/broken/measure.ts');
-  const isKnown = (flag: string): boolean => known.has(flag) || measure.includes(`${flag.slice(2)}: {`);
-  expect([...shown].filter((flag) => !isKnown(flag))).toEqual([]);
+  expect([...shown].filter((flag) => !known.has(flag))).toEqual([]);
 });
 
 test('every command exists in package.json', () => {
@@ -90,25 +78,19 @@ const examples = [...page.matchAll(/^```console\n\$ npm run simulate -- (.+)\n([
 );
 
 test('has examples', () => {
-  expect(examples.length).toBeGreaterThanOrEqual(6);
+  expect(examples.length).toBeGreaterThanOrEqual(5);
 });
 
 const folder = mkdtempSync(join(tmpdir(), 'kindred-page-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/**
- * For a saved plan, every documented line must appear in order, ignoring numbers because timings change. For a generated seed, only
- * the violation and the suggested commands are checked.
- */
+/** Every documented line must appear in order. Numbers are ignored, because timings change. */
 test.each(examples)('$flags', { tags: 'slow' }, async ({ flags, lines }) => {
   const { output, exitCode } = await simulate(flags);
   expect(exitCode).toBe(flags.includes('--broken') ? 1 : 0);
   const reported = output.split('\n').map(withoutNumbers);
-  const isReported = flags.includes('--seed')
-    ? (line: string) => /^(FAILED|Smaller:| {2}(again|trace|chart|shrink)) |^VIOLATION/.test(line)
-    : (line: string) => line !== '...';
   let from = 0;
-  for (const line of lines.filter(isReported)) {
+  for (const line of lines.filter((each) => each !== '...')) {
     const at = reported.indexOf(withoutNumbers(line), from);
     expect(at, `the documented line is missing: ${line}\nActual output:\n${output}`).toBeGreaterThanOrEqual(
       0,

@@ -1,5 +1,5 @@
 import fc from 'fast-check';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { bucketOf, ComparableReplica, keyOf } from '../../../test/support/services/comparable-replica.ts';
 import { compare, pair, twoMembers as two } from '../../../test/support/services/compared-pair.ts';
 import { compareBytes } from '../../core/bytes.ts';
@@ -284,7 +284,7 @@ test('fails if the peer restarts during the exchange', async () => {
   expect((await compare(a, b)).outcome.kind).toBe('equal');
 });
 
-test('leaves a corrupt record on either side to a repair that reads all replicas', async () => {
+test('leaves a corrupt record on the peer to a repair that reads all replicas', async () => {
   const { a, b } = await pair();
   await b.receive('k', await a.write('k', 'v'));
   await a.write('other', 'v');
@@ -309,6 +309,16 @@ test('leaves a corrupt record on either side to a repair that reads all replicas
   const { partition } = a.records.place(keyOf('other'));
   expect(tolerant.outcome).toMatchObject({ kind: 'equal', left: new Set([partition]) });
   expect(b.settled).toBe(1);
+});
+
+test('does not replace a corrupt local record with the copy of a single peer', async () => {
+  const { a, b } = await pair();
+  await b.write('k', 'v');
+  vi.spyOn(a.records, 'readStored').mockReturnValue({ kind: 'damaged' });
+  const merge = vi.spyOn(a.records, 'merge');
+  await compare(a, b);
+  expect(merge).not.toHaveBeenCalled();
+  expect(a.leftToAll).toEqual([Buffer.from(keyOf('k')).toString()]);
 });
 
 test('ends the exchange on malformed hashes or listings', async () => {

@@ -47,6 +47,15 @@ export function handshakes(name: string, { harness, serve, link }: NetworkBed): 
       expect(server.counters.accepted).toBe(0);
     });
 
+    test('a removed node learns of the newer cluster map from the rejection', async () => {
+      const hello = () => helloOf('n2', { mapNumber: 7 });
+      const { route } = await serve(new Replica(), { isMember: () => false, hello });
+      const versions: number[] = [];
+      const peer = link(route.address, { onNewerMap: (version) => versions.push(version) });
+      await harness.until(() => peer.counters.rejections >= 1, 'the rejection');
+      expect(versions).toContain(7);
+    });
+
     test('the caller rejects an address that leads to the wrong node', async () => {
       const reported: string[] = [];
       const { route } = await serve(new Replica(), { isMember: () => true, hello: () => helloOf('n3') });

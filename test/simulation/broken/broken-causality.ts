@@ -39,6 +39,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'no-epoch-on-received-records',
+    caughtBy: 'test/model/record-model.test.ts',
     bug: 'a replica opens a new epoch only on its own writes, not when a received record shows that it lost data',
     repeats: 'riak_kv PR#1094, fixed by PR#1643',
     patches: [
@@ -189,6 +190,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'requests-not-remembered',
+    caughtBy: 'test/model/record-model.test.ts',
     bug: 'a replica forgets a request once it is superseded, so an earlier attempt reappears as a sibling of its replacement',
     repeats: 'Kindred 0.1.0: one in ten puts that were abandoned and retried on another node',
     patches: [
@@ -201,6 +203,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'collapsed-twin-taken-for-replaced',
+    caughtBy: 'test/model/record-model.test.ts',
     bug: 'a record that lacks a duplicate of a retried write is assumed to supersede it, although an older node merely kept the smaller dot',
     repeats: 'deletion by absence: one release omits data, and another treats it as deleted',
     patches: [
@@ -237,6 +240,7 @@ export const brokenCausality: readonly BrokenVersion[] = [
   },
   {
     name: 'epochs-closed-at-once',
+    caughtBy: 'src/repair/epoch-closing.test.ts',
     bug: 'an epoch is compacted as soon as its store opens a newer one, which drops writes that only other replicas still have',
     repeats: 'vector clocks pruned by length: an old entry is forgotten while a replica is behind',
     patches: [

@@ -132,6 +132,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'lost-disk-votes',
+    caughtBy: 'src/core/cluster-map/voting-stores.test.ts',
     bug: 'a node with an empty disk votes immediately, as if it had made no promises or acknowledgments',
     repeats: 'members of a consensus group that come back with an empty directory',
     patches: [
@@ -164,6 +165,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'answered-when-taken-along',
+    caughtBy: 'src/core/linearizable/combined-requests.test.ts',
     bug: 'an update that is batched with another is acknowledged before a majority has it',
     repeats: 'etcd#14370: a response that does not wait for the log',
     patches: [

@@ -113,6 +113,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'removed-node-not-told',
+    caughtBy: 'test/simulation/world/network-acceptance.test.ts',
     bug: 'a node that missed its removal keeps running indefinitely',
     repeats: 'found by this simulator',
     profile: 'churn',
@@ -126,6 +127,7 @@ export const brokenReconfiguration: readonly BrokenVersion[] = [
   },
   {
     name: 'handed-over-in-memory',
+    caughtBy: 'src/coordinator/changing-layout.test.ts',
     bug: 'a write at sync-one is durable only on a node that is no longer a replica of the key',
     repeats: 'found by this simulator',
     profile: 'shrink',

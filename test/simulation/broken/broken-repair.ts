@@ -97,6 +97,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'damage-repaired-from-one-copy',
+    caughtBy: 'src/repair/anti-entropy/exchange-run.test.ts',
     bug: 'anti-entropy replaces a corrupt record with the copy from one peer, ignoring the other replicas',
     repeats: 'scrubbers that copy from the first good replica',
     patches: [
@@ -186,6 +187,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'outdated-hint-taken',
+    caughtBy: 'src/core/repair/hint.test.ts',
     bug: 'a replica merges a hint that is older than the tombstones that it has collected',
     repeats: 'Cassandra: hints that outlive gc_grace_seconds',
     patches: [
@@ -247,6 +249,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
   },
   {
     name: 'hint-marked-by-its-newest-part',
+    caughtBy: 'src/storage/stores/hint-store.test.ts',
     bug: 'a merged hint takes the watermark of its newer part, so its target accepts a hint that it should reject',
     repeats: 'a maximum where a minimum is needed',
     patches: [

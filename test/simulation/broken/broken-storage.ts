@@ -121,6 +121,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'buffered-dots-not-marked',
+    caughtBy: 'src/replica/replica.test.ts',
     bug: 'a store does not record that it sent dots before fsyncing them, and reuses their actors after a power failure',
     repeats: 'riak_kv#679: after a crash, the same dot is assigned to another value',
     patches: [
@@ -133,6 +134,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'damaged-read-as-absent',
+    caughtBy: 'src/storage/stores/record-store.test.ts',
     bug: 'a record that fails its checksum reads as absent',
     repeats: 'silent corruption, served and replicated; riak_kv#679: "an error is not notfound"',
     patches: [{ file: records, was: 'return corrupt;', becomes: 'return absent;' }],
@@ -156,6 +158,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'damage-replaced-by-a-write',
+    caughtBy: 'src/replica/replica.test.ts',
     bug: 'a write overwrites a corrupt record, so the replica silently loses versions that it acknowledged',
     repeats: 'Cassandra: a corrupt table dropped and filled by new writes only',
     patches: [
@@ -173,6 +176,7 @@ export const brokenStorage: readonly BrokenVersion[] = [
   },
   {
     name: 'failed-disk-read-as-absent',
+    caughtBy: 'src/storage/stores/record-store.test.ts',
     bug: 'a disk error reads as an absent record',
     repeats: 'riak_kv#679: "an I/O error on read is not notfound"',
     patches: [

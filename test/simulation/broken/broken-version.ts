@@ -17,13 +17,15 @@ export interface Patch {
 export interface BrokenVersion {
   /** A hyphenated name for the bug. */
   readonly name: string;
-  /** A description of the incorrect behavior, for the table. */
+  /** A description of the incorrect behavior. */
   readonly bug: string;
   /** The precedent: a class of published bugs, or an issue in another database. */
   readonly repeats: string;
   readonly patches: readonly Patch[];
   /** The profile in which to search for the bug. Default: each seed's own profile. */
   readonly profile?: PlanProfile;
+  /** A test file that must fail with the bug. Set this for a bug that random seeds rarely expose. */
+  readonly caughtBy?: string;
 }
 
 /** Applies the bug's patches for one file. Throws unless each patch matches exactly once. */

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { stripTypeScriptTypes } from 'node:module';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { describe, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import { root } from '../../../tools/command.ts';
 import { allBrokenVersions, brokenVersionOf } from './all-broken-versions.ts';
 import { type BrokenVersion, filesOf, patchedSource } from './broken-version.ts';
@@ -12,22 +12,15 @@ const run = promisify(execFile);
 
 const sourceOf = (file: string): string => readFileSync(join(root, file), 'utf8');
 
-describe.each(allBrokenVersions)('$name', (version) => {
-  test('applies to the current source', () => {
-    for (const file of filesOf(version)) {
-      expect(file).toMatch(/^src\/.*\.ts$/);
-      const source = sourceOf(file);
-      const patched = patchedSource(version, file, source);
-      expect(patched).not.toBe(source);
-      expect(stripTypeScriptTypes(patched)).not.toBe(stripTypeScriptTypes(source));
-    }
-  });
-
-  test('has a name and descriptions that fit the table', () => {
-    expect(version.name).toMatch(/^[a-z]+(-[a-z]+)+$/);
-    expect(version.bug).not.toMatch(/[.|\n]/);
-    expect(version.repeats).not.toMatch(/[|\n]/);
-  });
+test.for(allBrokenVersions)('$name applies to the current source', (version) => {
+  for (const file of filesOf(version)) {
+    expect(file).toMatch(/^src\/.*\.ts$/);
+    const source = sourceOf(file);
+    const patched = patchedSource(version, file, source);
+    expect(stripTypeScriptTypes(patched)).not.toBe(stripTypeScriptTypes(source));
+  }
+  expect(version.name).toMatch(/^[a-z]+(-[a-z]+)+$/);
+  if (version.caughtBy !== undefined) expect(sourceOf(version.caughtBy)).toContain('vitest');
 });
 
 test('names are unique', () => {
@@ -91,23 +84,4 @@ test('a bug is applied before the simulation is imported, and tracks which of it
   expect(first).toBe('src/core/causality/coordinated-write.ts,src/core/causality/request-memory.ts');
   expect(second).toBe('src/core/causality/coordinated-write.ts');
   expect(third).toBe('');
-});
-
-/**
- * Prints the invariants that the record model finds violated, until it finds the given one. Its clusters may include a 0.1 node.
- */
-const modelScript = (promise: string): string => `
-  const { runRecordModel } = await import('./test/model/record-model.ts');
-  const { realRules } = await import('./test/model/record-rules.ts');
-  const kinds = new Set();
-  for (let seed = 1; seed <= 5000 && !kinds.has('${promise}'); seed++) kinds.add(runRecordModel(seed, realRules)?.kind);
-  console.log([...kinds].filter(Boolean).join());
-`;
-
-test.for([
-  ['requests-not-remembered', 'replaced request shown'],
-  ['collapsed-twin-taken-for-replaced', 'acknowledged write lost'],
-] as const)('%s is found by the record model: %s', async ([version, promise]) => {
-  const preload = `./test/simulation/broken/register.ts?version=${version}`;
-  expect(await output(modelScript(promise), '--import', preload)).toContain(promise);
 });

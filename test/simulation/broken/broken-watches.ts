@@ -44,6 +44,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
   },
   {
     name: 'watch-moves-too-early',
+    caughtBy: 'src/core/watch/compared-replicas.test.ts',
     bug: 'a watch resumes on another replica after an anti-entropy exchange whose repairs the client has not received yet',
     repeats: 'replicas that take over at the newest known offset, regardless of what the consumer has read',
     patches: [

@@ -3,7 +3,6 @@
  */
 
 import { spawn } from 'node:child_process';
-import { getPriority, setPriority } from 'node:os';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import type { PlanProfile } from '../plan/seed-plan.ts';
@@ -39,9 +38,6 @@ const hangMs = 120_000;
 /** The maximum number of stderr characters to report. */
 const tailLength = 8_000;
 
-/** A hunt runs in virtual time, so it can yield the CPU to tests that depend on real time. */
-const niceness = 5;
-
 const huntProcess = fileURLToPath(new URL('./hunt-process.ts', import.meta.url));
 
 /** Runs the search in a child process. Rejects if it can't start, for example because a patch doesn't apply. */
@@ -51,7 +47,6 @@ export async function hunt({ version, profile, from, to }: HuntOptions): Promise
     [...seedProcessFlags, huntProcess, version ?? '', String(from), String(to), profile ?? ''],
     { env: seedProcessEnvironment, stdio: ['ignore', 'pipe', 'pipe'] },
   );
-  if (child.pid !== undefined) setPriority(child.pid, Math.max(getPriority(), niceness));
   let stderr = '';
   child.stderr.setEncoding('utf8').on('data', (text: string) => {
     stderr = (stderr + text).slice(-tailLength);

@@ -1,126 +1,63 @@
-/**
- * `npm run simulate:broken` prints a Markdown table of how many seeds the simulator needs to detect each planted bug.
- *
- *     node test/simulation/broken/measure.ts [NAME...] [--seeds 500] [--jobs 2] [--json] [--write]
- *
- * A detection counts only if the same seed passes without the bug. `--write` updates the table in test/simulation/README.md and the
- * seeds in found-by.json, which the tests replay. Exits with code 1 if a bug wasn't detected.
- */
+/** `npm run simulate:broken` plants each bug in turn, and exits with code 1 unless all of them are caught. */
 
-import { readFile, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { parseArgs } from 'node:util';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { Command, InvalidArgumentError } from 'commander';
+import { forEachConcurrently } from '../../../src/env/async.ts';
+import { root } from '../../../tools/command.ts';
 import { allBrokenVersions, brokenVersionOf } from './all-broken-versions.ts';
 import type { BrokenVersion } from './broken-version.ts';
-import { type Finding, tableOf, withTable } from './finding.ts';
-import { hunt } from './hunt.ts';
+import { catchWithSeeds, catchWithTest } from './catch-bug.ts';
 
-const root = join(import.meta.dirname, '../../..');
-const documentFile = join(root, 'test/simulation/README.md');
-const foundByFile = join(import.meta.dirname, 'found-by.json');
-
-process.exitCode = await main();
-
-async function measure(version: BrokenVersion, seeds: number): Promise<Finding> {
-  const spoiled: number[] = [];
-  for (let from = 1; from <= seeds; ) {
-    const { profile } = version;
-    const sighting = await hunt({ version: version.name, profile, from, to: seeds });
-    if (sighting === undefined) break;
-    const { seed } = sighting;
-    if ((await hunt({ version: undefined, profile, from: seed, to: seed })) === undefined) {
-      return { version, seeds, sighting, spoiled };
-    }
-    spoiled.push(seed);
-    from = seed + 1;
-  }
-  return { version, seeds, sighting: undefined, spoiled };
+function positiveInteger(text: string): number {
+  if (!/^[1-9]\d*$/.test(text)) throw new InvalidArgumentError('Expected a positive integer.');
+  return Number(text);
 }
 
-/** Measures `jobs` bugs in parallel. The seeds of one bug run sequentially. */
-async function measureAll(
-  versions: readonly BrokenVersion[],
-  { seeds, jobs }: { readonly seeds: number; readonly jobs: number },
-): Promise<readonly Finding[]> {
-  const findings: Finding[] = [];
-  let next = 0;
-  const work = async (): Promise<void> => {
-    for (let at = next++; at < versions.length; at = next++) {
-      const finding = await measure(versions[at] as BrokenVersion, seeds);
-      findings[at] = finding;
-      console.error(progressText(finding));
-    }
-  };
-  await Promise.all(Array.from({ length: jobs }, work));
-  return findings;
-}
-
-function progressText({ version, seeds, sighting, spoiled }: Finding): string {
-  const aside = spoiled.length === 0 ? '' : ` (the unpatched source fails at ${spoiled.join(', ')})`;
-  if (sighting === undefined) return `${version.name}: not found in ${seeds} seeds${aside}`;
-  const { seed, checkers, message } = sighting;
-  return `${version.name}: seed ${seed}, ${checkers.join(', ')}: ${message.split('\n', 1)[0]}${aside}`;
-}
-
-/** Updates the seeds of the measured bugs, and keeps the rest. */
-async function writeFoundBy(findings: readonly Finding[]): Promise<void> {
-  const known = JSON.parse(await readFile(foundByFile, 'utf8')) as Record<string, number>;
-  for (const { version, sighting } of findings) {
-    if (sighting === undefined) delete known[version.name];
-    else known[version.name] = sighting.seed;
-  }
-  const inOrder = allBrokenVersions.flatMap(({ name }) =>
-    known[name] === undefined ? [] : [[name, known[name]]],
-  );
-  await writeFile(foundByFile, `${JSON.stringify(Object.fromEntries(inOrder), undefined, 2)}\n`);
-}
-
-interface Options {
-  readonly versions: readonly BrokenVersion[];
-  readonly seeds: number;
-  readonly jobs: number;
-  readonly json: boolean;
-  readonly write: boolean;
-}
-
-/** Returns the options, or an error message. */
-function readOptions(): Options | string {
+function addBug(name: string, bugs: readonly BrokenVersion[] = []): readonly BrokenVersion[] {
   try {
-    const { values, positionals } = parseArgs({
-      allowPositionals: true,
-      options: {
-        seeds: { type: 'string', default: '500' },
-        jobs: { type: 'string', default: '2' },
-        json: { type: 'boolean', default: false },
-        write: { type: 'boolean', default: false },
-      },
-    });
-    const [seeds, jobs] = [Number(values.seeds), Number(values.jobs)];
-    if (![seeds, jobs].every((number) => Number.isSafeInteger(number) && number >= 1))
-      return '--seeds and --jobs must be positive integers';
-    if (values.write && positionals.length > 0) return '--write measures all bugs, so it takes no names';
-    const versions = positionals.length === 0 ? allBrokenVersions : positionals.map(brokenVersionOf);
-    return { versions, seeds, jobs, json: values.json, write: values.write };
+    return [...bugs, brokenVersionOf(name)];
   } catch (error) {
-    return (error as Error).message;
+    throw new InvalidArgumentError((error as Error).message);
   }
 }
 
-async function main(): Promise<number> {
-  const options = readOptions();
-  if (typeof options === 'string') {
-    console.error(options);
-    return 2;
-  }
-  const { versions, seeds, jobs, json, write } = options;
-  // Check the markers before the search, which takes hours.
-  if (write) withTable(await readFile(documentFile, 'utf8'), '');
-  const findings = await measureAll(versions, { seeds, jobs });
-  const table = tableOf(findings);
-  console.log(json ? JSON.stringify(findings, undefined, 2) : table);
-  if (write) {
-    await writeFile(documentFile, withTable(await readFile(documentFile, 'utf8'), table));
-    await writeFoundBy(findings);
-  }
-  return findings.every(({ sighting }) => sighting !== undefined) ? 0 : 1;
+const program = new Command('npm run simulate:broken --')
+  .argument('[bug...]', 'plant only these bugs', addBug)
+  .option('--seeds <count>', 'the most seeds to try for each bug', positiveInteger, 500)
+  .option('--jobs <count>', 'how many bugs to search for at once', positiveInteger, 2)
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
+  .parse();
+const { seeds, jobs } = program.opts<{ seeds: number; jobs: number }>();
+const bugs: readonly BrokenVersion[] = program.args.length > 0 ? program.processedArgs[0] : allBrokenVersions;
+
+/** The seed that last caught each bug is tried first. The seeds only save time, so they are cached instead of committed. */
+const cacheFile = join(
+  process.env['CI_CACHE'] ?? join(root, 'node_modules/.cache'),
+  'planted-bug-seeds.json',
+);
+const lastSeeds: Record<string, number> = existsSync(cacheFile)
+  ? JSON.parse(readFileSync(cacheFile, 'utf8'))
+  : {};
+mkdirSync(dirname(cacheFile), { recursive: true });
+
+/** Returns what caught the bug. */
+async function catchBug(bug: BrokenVersion): Promise<string> {
+  if (bug.caughtBy !== undefined) return `${bug.caughtBy}: ${await catchWithTest(bug.name, bug.caughtBy)}`;
+  const { seed, checkers } = await catchWithSeeds(bug, seeds, lastSeeds[bug.name]);
+  lastSeeds[bug.name] = seed;
+  writeFileSync(cacheFile, JSON.stringify(lastSeeds));
+  return `seed ${seed}: ${checkers.join(', ')}`;
 }
+
+let caught = 0;
+await forEachConcurrently(bugs, jobs, async (bug) => {
+  try {
+    console.log(`caught ${bug.name} with ${await catchBug(bug)}`);
+    caught++;
+  } catch (error) {
+    console.log(`MISSED ${bug.name}: ${(error as Error).message}`);
+  }
+});
+console.log(`${caught} of ${bugs.length} planted bugs were caught.`);
+process.exitCode = caught === bugs.length ? 0 : 1;

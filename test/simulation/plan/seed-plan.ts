@@ -116,7 +116,7 @@ export type OperatorAct = {
   | { readonly kind: 'abort' }
 );
 
-/** The kind of faults or workload that a seed concentrates on. See "Profiles" in test/simulation/README.md. */
+/** The kind of faults or workload that a seed concentrates on. See "Profiles" in test/simulation/REFERENCE.md. */
 export type PlanProfile =
   | 'mixed'
   | 'crash'
@@ -224,7 +224,7 @@ export function pathOf({ bucket, key }: KeyName): string {
   return `${bucket}/${key}`;
 }
 
-/** A client's behavior. See "Clients" in test/simulation/README.md. */
+/** A client's behavior. See "Clients" in test/simulation/REFERENCE.md. */
 export type ClientProfile =
   | 'register'
   | 'session'

@@ -66,7 +66,7 @@ test('shrinking a passing plan prints a notice and writes nothing', async () => 
 test('Ctrl-C during a search writes the smallest plan so far and exits with 130', {
   tags: 'slow',
 }, async () => {
-  const flags = ['--seed', '11', '--broken', 'retry-counts-twice', '--shrink', '--out', 'least.json'];
+  const flags = ['--seed', '1', '--broken', 'quorum-of-one-less', '--shrink', '--out', 'least.json'];
   const { code, stderr } = await simulate(flags, /shrinking/);
   expect(stderr).toContain('stopping with the smallest plan so far');
   expect(code).toBe(130);
