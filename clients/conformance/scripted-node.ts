@@ -3,36 +3,27 @@
  * conditions that are hard to produce on real nodes, such as a full disk, overload or a series of failures.
  */
 
-import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
+import { type BinaryWriter, WireType } from '@bufbuild/protobuf/wire';
+import type { ServerCredentials } from '@grpc/grpc-js';
+import { type CallContext, Status as Code } from 'nice-grpc';
+import { BucketServiceDefinition, type GetBucketRequest } from '../../src/gen/kindred/v1/bucket.ts';
+import { ClusterServiceDefinition } from '../../src/gen/kindred/v1/cluster.ts';
 import {
-  status as Code,
-  type MethodDefinition,
-  Server,
-  ServerCredentials,
-  type ServerUnaryCall,
-  type sendUnaryData,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js';
-import { GetBucketRequest, GetBucketResponse } from '../../src/gen/kindred/v1/bucket.ts';
-import { CreateBucketRequest, CreateBucketResponse } from '../../src/gen/kindred/v1/cluster.ts';
-import {
-  DeleteRequest,
-  DeleteResponse,
-  GetRequest,
+  type GetRequest,
   GetResponse,
-  PutRequest,
-  PutResponse,
+  KeyValueServiceDefinition,
+  type PutRequest,
 } from '../../src/gen/kindred/v1/kv.ts';
 import { ErrorDetail, ErrorReason, WriteOutcome } from '../../src/gen/kindred/v1/types.ts';
 import { durationOfMs } from '../../src/grpc-server/protobuf-time.ts';
-import { grpcStatusOf } from '../../src/grpc-server/status.ts';
+import { reject, ScriptedServer } from '../../test/support/grpc/scripted-server.ts';
 import type { JsonObject } from './template.ts';
 
 /** One scripted response. Requests after the end of the script succeed. */
 export type ScriptedReply =
   | {
       readonly succeed: true;
-      /** Enlarges the response with an unknown field, which the testee doesn't have to report back. */
+      /** Enlarges a get response with an unknown field, which the testee doesn't have to report back. */
       readonly paddingBytes?: number | undefined;
     }
   | {
@@ -61,40 +52,54 @@ interface Received {
   readonly afterMs: number;
 }
 
-type Call<Request> = Pick<ServerUnaryCall<Request, unknown>, 'request' | 'metadata'>;
+type Request = GetRequest | PutRequest | GetBucketRequest;
 
 const context = Buffer.from('made by the scripted node');
 const unknownField = 1_000;
 const report = { coordinator: 'scripted', topologyEpoch: 1 };
 
+const written = { context, dot: { replica: 1, epoch: 1, counter: 1 }, report, versionsHeld: 1 };
+
+/** Encodes a get response with the padding that the script asks for. */
+const responseType = {
+  decode: GetResponse.decode,
+  encode({ paddingBytes, ...response }: GetResponse & { readonly paddingBytes?: number }): BinaryWriter {
+    const writer = GetResponse.encode(GetResponse.create(response));
+    if (paddingBytes === undefined) return writer;
+    return writer.tag(unknownField, WireType.LengthDelimited).bytes(new Uint8Array(paddingBytes));
+  },
+};
+const { methods } = KeyValueServiceDefinition;
+const services = [
+  { ...KeyValueServiceDefinition, methods: { ...methods, get: { ...methods.get, responseType } } },
+  BucketServiceDefinition,
+  ClusterServiceDefinition,
+];
+
 export class ScriptedNode {
-  readonly port: number;
-  readonly #server: Server;
+  readonly #server = new ScriptedServer(services, {
+    get: this.#handler('Get', () => ({ state: 3, context, report })),
+    put: this.#handler('Put', () => written),
+    delete: this.#handler('Delete', () => written),
+    getBucket: this.#handler('GetBucket', (bucket) => ({ bucket })),
+    createBucket: this.#handler('CreateBucket', () => ({ mapNumber: 2 })),
+  });
   #replies: ScriptedReply[] = [];
   #received: Received[] = [];
   #lastMs = 0;
 
-  private constructor(server: Server, port: number) {
-    this.#server = server;
-    this.port = port;
-  }
-
-  static async listen(
-    credentials: ServerCredentials = ServerCredentials.createInsecure(),
-  ): Promise<ScriptedNode> {
-    const server = new Server();
-    const port = await new Promise<number>((resolve, reject) =>
-      server.bindAsync('127.0.0.1:0', credentials, (error, bound) =>
-        error === null ? resolve(bound) : reject(error),
-      ),
-    );
-    const node = new ScriptedNode(server, port);
-    node.#serve();
+  static async listen(credentials?: ServerCredentials): Promise<ScriptedNode> {
+    const node = new ScriptedNode();
+    await node.#server.listen(credentials);
     return node;
   }
 
   get address(): string {
-    return `127.0.0.1:${this.port}`;
+    return this.#server.address;
+  }
+
+  get port(): number {
+    return this.#server.port;
   }
 
   /** Sets the next responses, and clears the recorded requests. */
@@ -110,56 +115,23 @@ export class ScriptedNode {
   }
 
   close(): void {
-    this.#server.forceShutdown();
+    this.#server.close();
   }
 
-  #serve(): void {
-    const method = <Request, Response>(
-      name: string,
-      request: { decode(bytes: Uint8Array): Request },
-      response: { encode(message: Response): { finish(): Uint8Array } },
-    ): MethodDefinition<Request, Response> => ({
-      path: `/kindred.v1.${name}`,
-      requestStream: false,
-      responseStream: false,
-      requestDeserialize: (bytes) => request.decode(bytes),
-      requestSerialize: () => Buffer.alloc(0),
-      responseSerialize: (message) =>
-        Buffer.concat([response.encode(message).finish(), paddingOf(message as Padded)]),
-      responseDeserialize: () => {
-        throw new Error('a server never decodes responses');
-      },
-    });
-    const service = {
-      get: method('KeyValueService/Get', GetRequest, GetResponse),
-      put: method('KeyValueService/Put', PutRequest, PutResponse),
-      delete: method('KeyValueService/Delete', DeleteRequest, DeleteResponse),
-      getBucket: method('BucketService/GetBucket', GetBucketRequest, GetBucketResponse),
-      createBucket: method('ClusterService/CreateBucket', CreateBucketRequest, CreateBucketResponse),
-    };
-    const dot = { replica: 1, epoch: 1, counter: 1 };
-    const written = { context, dot, report, versionsHeld: 1 };
-    const implementation: UntypedServiceImplementation = {
-      get: (call: Call<GetRequest>, done: sendUnaryData<GetResponse>) =>
-        this.#response('Get', call, GetResponse.fromPartial({ state: 3, context, report }), done),
-      put: (call: Call<PutRequest>, done: sendUnaryData<PutResponse>) =>
-        this.#response('Put', call, PutResponse.fromPartial(written), done),
-      delete: (call: Call<DeleteRequest>, done: sendUnaryData<DeleteResponse>) =>
-        this.#response('Delete', call, DeleteResponse.fromPartial(written), done),
-      getBucket: (call: Call<GetBucketRequest>, done: sendUnaryData<GetBucketResponse>) =>
-        this.#response('GetBucket', call, GetBucketResponse.fromPartial({ bucket: call.request }), done),
-      createBucket: (call: Call<CreateBucketRequest>, done: sendUnaryData<CreateBucketResponse>) =>
-        this.#response('CreateBucket', call, { mapNumber: 2 }, done),
-    };
-    this.#server.addService(service, implementation);
-  }
-
-  #response<T>(
+  #handler(
     method: string,
-    { request, metadata }: Call<GetRequest | PutRequest | DeleteRequest | GetBucketRequest>,
-    response: T,
-    done: sendUnaryData<T>,
-  ): void {
+    respond: (request: Request) => object,
+  ): (request: Request, call: CallContext) => object {
+    return (request, call) => {
+      this.#record(method, request, call);
+      const reply = this.#replies.shift() ?? { succeed: true };
+      if ('succeed' in reply) return { ...respond(request), paddingBytes: reply.paddingBytes };
+      const { code, detail } = reply.fail;
+      return reject(call, codeOf(code), 'scripted failure', detail && detailOf(detail));
+    };
+  }
+
+  #record(method: string, request: Request, { metadata }: CallContext): void {
     const options = 'options' in request ? request.options : undefined;
     const { requestId, retry } =
       options !== undefined && 'requestId' in options ? options : { requestId: [], retry: false };
@@ -168,31 +140,11 @@ export class ScriptedNode {
       method,
       requestId: Buffer.from(requestId).toString('base64'),
       retry: retry ?? false,
-      attemptsBefore: Number(metadata.get('grpc-previous-rpc-attempts')[0] ?? 0),
+      attemptsBefore: Number(metadata.get('grpc-previous-rpc-attempts') ?? 0),
       afterMs: nowMs - this.#lastMs,
     });
     this.#lastMs = nowMs;
-    const reply = this.#replies.shift() ?? { succeed: true };
-    if ('succeed' in reply) {
-      done(null, { ...response, paddingBytes: reply.paddingBytes });
-      return;
-    }
-    const { code, detail } = reply.fail;
-    const message = 'scripted failure';
-    done(grpcStatusOf({ code: codeOf(code), message, detail: detail && detailOf(detail) }));
   }
-}
-
-interface Padded {
-  readonly paddingBytes: number | undefined;
-}
-
-function paddingOf({ paddingBytes }: Padded): Uint8Array {
-  if (paddingBytes === undefined) return new Uint8Array(0);
-  return new BinaryWriter()
-    .tag(unknownField, WireType.LengthDelimited)
-    .bytes(new Uint8Array(paddingBytes))
-    .finish();
 }
 
 function codeOf(name: string): Code {

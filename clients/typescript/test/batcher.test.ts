@@ -2,11 +2,12 @@ import { PassThrough } from 'node:stream';
 import { Client as GrpcClient } from '@grpc/grpc-js';
 import { type CallContext, Status } from 'nice-grpc';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import { type Operation, OperationResult, type PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import type { Client, ClientOptions } from '../src/index.ts';
 import { deferred } from '../src/waiting.ts';
-import { type Behavior, type FakeNode, found, reject, stored } from './support/fake-node.ts';
+import { type Behavior, type FakeNode, found, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, node } from './support/fixtures.ts';
 
 /** The batcher's clock moves only when a test advances it. Don't use fake timers, because every poll advances them. */

@@ -1,9 +1,10 @@
 import { Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import { PutResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
 import type { Condition } from '../src/index.ts';
-import { type FakeNode, reject, stored } from './support/fake-node.ts';
+import { type FakeNode, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, node, unreachable } from './support/fixtures.ts';
 
 const contention = {

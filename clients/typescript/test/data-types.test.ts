@@ -1,5 +1,6 @@
 import { Status } from 'nice-grpc';
 import { expect, test } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import {
   GetResponse,
   type RunningTotal,
@@ -13,7 +14,6 @@ import {
   WriteOutcome,
   WriteReport,
 } from '../src/gen/kindred/v1/types.ts';
-import { reject } from './support/fake-node.ts';
 import { clientOf, failureOf, node } from './support/fixtures.ts';
 
 const report = WriteReport.fromPartial({});

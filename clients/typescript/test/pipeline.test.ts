@@ -1,8 +1,9 @@
 import { Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import type { Operation, PipelineRequest, PipelineResponse } from '../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../src/gen/kindred/v1/types.ts';
-import { type FakeNode, found, reject, stored } from './support/fake-node.ts';
+import { type FakeNode, found, stored } from './support/fake-node.ts';
 import { clientOf, failureOf, manualTimeout, node, unreachable } from './support/fixtures.ts';
 
 function resultOf({ id, op }: Operation): PipelineResponse['results'][number] {

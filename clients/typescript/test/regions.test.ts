@@ -1,13 +1,14 @@
 import { readFileSync } from 'node:fs';
 import { ServerError, Status } from 'nice-grpc';
 import { expect, test, vi } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import { FailoverPolicy } from '../src/failover-policy.ts';
 import { GetTopologyResponse } from '../src/gen/kindred/v1/topology.ts';
 import { ConsistencyLevel, ErrorReason, ReadReport } from '../src/gen/kindred/v1/types.ts';
 import { WatchResponse } from '../src/gen/kindred/v1/watch.ts';
 import { Client, type RegionChange } from '../src/index.ts';
 import { resolvedOrAborted } from '../src/waiting.ts';
-import { type Behavior, FakeNode, found, reject } from './support/fake-node.ts';
+import { type Behavior, FakeNode, found } from './support/fake-node.ts';
 
 interface Step {
   atMs: number;

@@ -1,11 +1,12 @@
 import { type CallContext, Status } from 'nice-grpc';
 import { describe, expect, test } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import { GetResponse_State, type ScanRequest, ScanResponse } from '../src/gen/kindred/v1/kv.ts';
 import { WatchTopologyResponse } from '../src/gen/kindred/v1/topology.ts';
 import { ErrorReason, MergedValue, Version } from '../src/gen/kindred/v1/types.ts';
 import { type WatchRequest, WatchResponse, KeyChange as WireChange } from '../src/gen/kindred/v1/watch.ts';
 import type { KeyState, WatchEvent } from '../src/index.ts';
-import { found, reject } from './support/fake-node.ts';
+import { found } from './support/fake-node.ts';
 import { clientOf, failureOf, node, resettingNode } from './support/fixtures.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text);

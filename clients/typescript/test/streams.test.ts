@@ -5,11 +5,12 @@ import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { type CallContext, Status } from 'nice-grpc';
 import { expect, onTestFinished, test } from 'vitest';
+import { reject } from '../../../test/support/grpc/scripted-server.ts';
 import { ErrorReason } from '../src/gen/kindred/v1/types.ts';
 import { WatchResponse } from '../src/gen/kindred/v1/watch.ts';
 import type { Client } from '../src/index.ts';
 import { StartQueue } from '../src/start-queue.ts';
-import { type FakeNode, found, reject } from './support/fake-node.ts';
+import { type FakeNode, found } from './support/fake-node.ts';
 import { clientOf, node } from './support/fixtures.ts';
 
 /** Starts a node that records the client address of each call, which identifies its connection. */

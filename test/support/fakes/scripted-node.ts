@@ -1,11 +1,15 @@
 /** A fake node for CLI tests that returns scripted responses and records its requests. */
 
 import { PassThrough } from 'node:stream';
-import { Status as Code, createServer, type Metadata, type Server, ServerError } from 'nice-grpc';
+import { Status as Code, type Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, beforeEach } from 'vitest';
 import { runKindred } from '../../../src/cli/program.ts';
-import { Status } from '../../../src/gen/google/rpc/status.ts';
-import { Bucket, BucketServiceDefinition, ConflictPolicy } from '../../../src/gen/kindred/v1/bucket.ts';
+import {
+  Bucket,
+  BucketServiceDefinition,
+  type BucketServiceImplementation,
+  ConflictPolicy,
+} from '../../../src/gen/kindred/v1/bucket.ts';
 import {
   DiagnosticServiceDefinition,
   type DiagnosticServiceImplementation,
@@ -35,7 +39,7 @@ import {
   BlindWrite,
   ConsistencyLevel,
   Durability,
-  ErrorDetail,
+  type ErrorDetail,
   Handoff,
   MergedValue,
   Version,
@@ -44,7 +48,9 @@ import {
   type WatchRequest,
   WatchResponse,
   WatchServiceDefinition,
+  type WatchServiceImplementation,
 } from '../../../src/gen/kindred/v1/watch.ts';
+import { reject, ScriptedServer } from '../grpc/scripted-server.ts';
 
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 /** The context in every response, and its CLI representation. */
@@ -81,14 +87,7 @@ export const raced = (): Partial<GetResponse> => ({
 type Failure = (context: { trailer: Metadata }) => never;
 
 export function failureOf(code: Code, message: string, detail: Partial<ErrorDetail>): Failure {
-  return ({ trailer }) => {
-    const packed = {
-      typeUrl: 'type.googleapis.com/kindred.v1.ErrorDetail',
-      value: ErrorDetail.encode(ErrorDetail.create(detail)).finish(),
-    };
-    trailer.set('grpc-status-details-bin', Status.encode({ code, message, details: [packed] }).finish());
-    throw new ServerError(code, message);
-  };
+  return (context) => reject(context, code, message, detail);
 }
 
 const usualResponses = {
@@ -100,7 +99,16 @@ const usualResponses = {
 };
 
 class ScriptedNode {
-  readonly #server: Server = createServer();
+  readonly #server = new ScriptedServer(
+    [
+      KeyValueServiceDefinition,
+      WatchServiceDefinition,
+      TopologyServiceDefinition,
+      DiagnosticServiceDefinition,
+      BucketServiceDefinition,
+    ],
+    { ...this.#keyValue(), ...this.#topology(), ...administration },
+  );
   endpoint = '';
   asked: {
     gets: GetRequest[];
@@ -148,37 +156,22 @@ class ScriptedNode {
   }
 
   async listen(): Promise<void> {
-    this.#server.add(KeyValueServiceDefinition, this.#keyValue());
-    this.#server.add(TopologyServiceDefinition, this.#topology());
-    this.#server.add(DiagnosticServiceDefinition, diagnostic);
+    await this.#server.listen();
+    this.endpoint = this.#server.address;
+  }
+
+  close(): void {
+    this.#server.close();
+  }
+
+  #keyValue(): Partial<KeyValueServiceImplementation & WatchServiceImplementation> {
     const node = this;
-    this.#server.add(WatchServiceDefinition, {
+    return {
       async *watch(request, context) {
         node.asked.watches.push(structuredClone(request));
         for (const message of node.responses.watch(request, context)) yield WatchResponse.create(message);
-        failureOf(Code.UNAVAILABLE, 'the node is shutting down', { reason: 13 })(context);
+        reject(context, Code.UNAVAILABLE, 'the node is shutting down', { reason: 13 });
       },
-    });
-    this.#server.add(BucketServiceDefinition, {
-      async getBucket() {
-        throw new ServerError(Code.UNIMPLEMENTED, 'not implemented by the scripted node');
-      },
-      async listBuckets({ pageToken }) {
-        return pageToken === ''
-          ? { buckets: [bucket('carts')], nextPageToken: 'carts' }
-          : { buckets: [bucket('sessions', 3600)], nextPageToken: '' };
-      },
-    });
-    this.endpoint = `127.0.0.1:${await this.#server.listen('127.0.0.1:0')}`;
-  }
-
-  async close(): Promise<void> {
-    await this.#server.shutdown();
-  }
-
-  #keyValue(): KeyValueServiceImplementation {
-    const node = this;
-    return {
       async get(request, context) {
         node.asked.gets.push(structuredClone(request));
         if (node.hangs) await new Promise((resolve) => context.signal.addEventListener('abort', resolve));
@@ -232,9 +225,6 @@ class ScriptedNode {
           };
         }
       },
-      async getWriteOutcome() {
-        throw new ServerError(Code.UNIMPLEMENTED, 'not implemented by the scripted node');
-      },
       async *scan(request) {
         node.asked.scans.push(structuredClone(request));
         for (const message of node.responses.scan(request)) yield ScanResponse.create(message);
@@ -287,9 +277,11 @@ class ScriptedNode {
   }
 }
 
-const diagnostic: DiagnosticServiceImplementation = {
-  async measureDivergence() {
-    throw new ServerError(Code.UNIMPLEMENTED, 'not implemented by the scripted node');
+const administration: Partial<DiagnosticServiceImplementation & BucketServiceImplementation> = {
+  async listBuckets({ pageToken }) {
+    return pageToken === ''
+      ? { buckets: [bucket('carts')], nextPageToken: 'carts' }
+      : { buckets: [bucket('sessions', 3600)], nextPageToken: '' };
   },
   async inspectKey() {
     const red = versionOf('red', { replica: 255, counter: 1 });

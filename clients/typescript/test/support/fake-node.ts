@@ -1,8 +1,8 @@
-/** A scripted node that speaks the real protocol over a real socket, but has no store. */
+/** A scripted server that uses the client's own message types, and some responses for it. */
 
 import { connect, createServer as createTcpServer, type Socket, type Server as TcpServer } from 'node:net';
-import { type CallContext, createServer, type Server, ServerError, Status } from 'nice-grpc';
-import { Status as RpcStatus } from '../../src/gen/google/rpc/status.ts';
+import type { CallContext } from 'nice-grpc';
+import { ScriptedServer } from '../../../../test/support/grpc/scripted-server.ts';
 import {
   type BatchGetRequest,
   type BatchGetResponse,
@@ -28,12 +28,19 @@ import {
   TopologyServiceDefinition,
   type WatchTopologyResponse,
 } from '../../src/gen/kindred/v1/topology.ts';
-import { Dot, ErrorDetail, ReadReport, Version, WriteReport } from '../../src/gen/kindred/v1/types.ts';
+import { Dot, ReadReport, Version, WriteReport } from '../../src/gen/kindred/v1/types.ts';
 import {
   type WatchRequest,
   type WatchResponse,
   WatchServiceDefinition,
 } from '../../src/gen/kindred/v1/watch.ts';
+
+const services = [
+  KeyValueServiceDefinition,
+  WatchServiceDefinition,
+  OperationServiceDefinition,
+  TopologyServiceDefinition,
+];
 
 /** The handlers of a fake node. Omitted methods return UNIMPLEMENTED. */
 export interface Behavior {
@@ -63,11 +70,16 @@ export interface Behavior {
 /** A running fake node. All its connections go through a relay, so that a test can cut them. */
 export class FakeNode {
   readonly address: string;
-  readonly #server: Server;
+  readonly #server: ScriptedServer;
   readonly #relay: TcpServer;
   readonly #sockets: ReadonlySet<Socket>;
 
-  private constructor(address: string, server: Server, relay: TcpServer, sockets: ReadonlySet<Socket>) {
+  private constructor(
+    address: string,
+    server: ScriptedServer,
+    relay: TcpServer,
+    sockets: ReadonlySet<Socket>,
+  ) {
     this.address = address;
     this.#server = server;
     this.#relay = relay;
@@ -75,33 +87,11 @@ export class FakeNode {
   }
 
   static async start(behavior: Behavior): Promise<FakeNode> {
-    const server = createServer();
-    const { get = rejectAll, put = rejectAll, update = rejectAll } = behavior;
-    server.add(KeyValueServiceDefinition, {
-      ...unimplemented,
-      ...behavior,
-      get: async (request, context) => get(request, context),
-      put: async (request, context) => put(request, context),
-      update: async (request, context) => update(request, context),
-    });
-    server.add(WatchServiceDefinition, { watch: behavior.watch ?? rejectAll });
-    server.add(
-      {
-        ...OperationServiceDefinition,
-        methods: { startDelete: OperationServiceDefinition.methods.startDelete },
-      },
-      { startDelete: behavior.startDelete ?? rejectAll },
-    );
-    server.add(TopologyServiceDefinition, {
-      getTopology: behavior.getTopology ?? rejectAll,
-      locate: rejectAll,
-      getPlacement: behavior.getPlacement ?? rejectAll,
-      watchTopology: behavior.watchTopology ?? rejectAll,
-    });
-    const port = await server.listen('127.0.0.1:0');
+    const server = new ScriptedServer(services, behavior);
+    await server.listen();
     const sockets = new Set<Socket>();
     const relay = createTcpServer((socket) => {
-      const onward = connect(port, '127.0.0.1');
+      const onward = connect(server.port, '127.0.0.1');
       for (const [one, other] of [
         [socket, onward],
         [onward, socket],
@@ -134,29 +124,8 @@ export class FakeNode {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#relay.close();
     this.cut();
-    this.#server.forceShutdown();
+    this.#server.close();
   }
-}
-
-/** Fails a call as a node does, with a detail in the trailer. */
-export function reject(
-  context: CallContext,
-  code: Status,
-  message: string,
-  detail: Partial<ErrorDetail>,
-): never {
-  const packed = RpcStatus.encode({
-    code,
-    message,
-    details: [
-      {
-        typeUrl: 'type.googleapis.com/kindred.v1.ErrorDetail',
-        value: ErrorDetail.encode(ErrorDetail.fromPartial(detail)).finish(),
-      },
-    ],
-  }).finish();
-  context.trailer.set('grpc-status-details-bin', packed);
-  throw new ServerError(code, message);
 }
 
 /** Returns a get response with this value. */
@@ -182,20 +151,3 @@ export function stored(): PutResponse {
 }
 
 const someDot = Dot.fromPartial({ replica: 1, epoch: 1, counter: 1 });
-
-function rejectAll(): never {
-  throw new ServerError(Status.UNIMPLEMENTED, 'not part of this test');
-}
-
-const unimplemented = {
-  get: rejectAll,
-  put: rejectAll,
-  delete: rejectAll,
-  touch: rejectAll,
-  update: rejectAll,
-  batchGet: rejectAll,
-  batchWrite: rejectAll,
-  pipeline: rejectAll,
-  scan: rejectAll,
-  getWriteOutcome: rejectAll,
-};
