@@ -134,6 +134,11 @@ export class Node {
     return this.#removed.promise;
   }
 
+  /** The node's components. Simulated scenarios use them to set up states that no client can cause. */
+  get parts(): NodeParts {
+    return this.#parts;
+  }
+
   get addresses(): { readonly client: number; readonly http: number } {
     return { client: this.#server?.port ?? 0, http: this.#http?.port ?? 0 };
   }
