@@ -10,7 +10,14 @@ import {
   startClientPort,
 } from '../../test/support/grpc/client-port.ts';
 import { getRequest, rawCall } from '../../test/support/grpc/raw-call.ts';
-import { grpcMessage } from '../../test/support/grpc/raw-http2.ts';
+import {
+  callHeaders,
+  endHeaders,
+  endStream,
+  frameTypes,
+  grpcMessage,
+} from '../../test/support/grpc/raw-http2.ts';
+import { RawHttp2Client } from '../../test/support/grpc/raw-http2-client.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { BatchGetRequest } from '../gen/kindred/v1/kv.ts';
@@ -122,6 +129,19 @@ test('a stream whose next message is malformed ends with a status', async () => 
     );
     expect(response.grpcStatus).toBe('8');
   }
+});
+
+test.each(['own', 'node'] as const)('%s HTTP/2: a late response keeps its detail', async (http2) => {
+  await start({ http2 });
+  const client = new RawHttp2Client(port.server.port);
+  const head = callHeaders('/kindred.v1.KeyValueService/Get', [['grpc-timeout', '0n']]);
+  // The request follows a whole other call, so its deadline has long passed.
+  client.send(frameTypes.headers, endHeaders, 1, head);
+  await stillWorks();
+  client.send(frameTypes.data, endStream, 1, grpcMessage(getRequest));
+  await expect.poll(() => client.headers.at(-1)?.['grpc-status']).toBe('4');
+  expect(client.headers.at(-1)).toHaveProperty('grpc-status-details-bin');
+  client.socket.destroy();
 });
 
 test.each(['own', 'node'] as const)('%s HTTP/2: accepts a deadline that is a month away', async (http2) => {

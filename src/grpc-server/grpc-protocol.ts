@@ -1,5 +1,5 @@
 /**
- * The parts of gRPC over HTTP/2 that both implementations of plain unary calls share. See
+ * Parses the headers and the request of a unary gRPC call without grpc-js. See
  * https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
  */
 
@@ -35,6 +35,8 @@ export const ownHeaders: ReadonlySet<string> = new Set([
   'te',
   'content-type',
 ]);
+
+export const missingEncoding = 'Received a compressed message without a grpc-encoding';
 
 const noBytes: Buffer = Buffer.alloc(0);
 
@@ -90,8 +92,7 @@ export abstract class PlainCall {
     this.#received = noBytes;
     if (all.length < prefixBytes || all.length < prefixBytes + all.readUInt32BE(1))
       return this.#discard(status.UNIMPLEMENTED, 'Received no request message for a unary method');
-    if (all[0] !== 0)
-      return this.#discard(status.INTERNAL, 'Received a compressed message without a grpc-encoding');
+    if (all[0] !== 0) return this.#discard(status.INTERNAL, missingEncoding);
     this.request = all.subarray(prefixBytes);
     return true;
   }

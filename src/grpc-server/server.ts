@@ -1,7 +1,7 @@
 /**
  * The client port, including health and reflection. Kindred runs its own listener, because grpc-js can't limit the number of
- * connections or time out a connection that never sends a byte. HTTP/2 is handled by `src/http2` or node:http2. Plain unary calls
- * go straight to their handlers (`unary-call.ts`), and all other calls go through grpc-js.
+ * connections or time out a connection that never sends a byte. HTTP/2 is handled by `src/http2` or node:http2. With `src/http2`,
+ * plain unary calls go straight to their handlers (`unary-call.ts`). All other calls go through grpc-js.
  */
 
 import { createServer, type Server as NetServer, type Socket } from 'node:net';

@@ -5,7 +5,7 @@ import { newParent } from '../../test/support/tracing/received-spans.ts';
 import { AccessControl } from '../access/access-control.ts';
 import { systemEnv } from '../env/system-env.ts';
 
-test('calls that differ in their traceparent identify their caller once for each token', async () => {
+test.each(['own', 'node'] as const)('%s HTTP/2: checks a token once, even if headers vary', async (http2) => {
   const ignore = (): void => {};
   const control = new AccessControl(
     {
@@ -17,6 +17,7 @@ test('calls that differ in their traceparent identify their caller once for each
   );
   const identified: unknown[] = [];
   const port = await startClientPort({
+    http2,
     access: {
       verify: () => undefined,
       rightsOf(shown) {

@@ -6,6 +6,7 @@ import type {
   StatusObject,
   sendUnaryData,
 } from '@grpc/grpc-js';
+import { credentialsOf } from '../caller-access.ts';
 import {
   type CallStream,
   type IncomingCall,
@@ -32,8 +33,12 @@ export class GrpcJsCall implements IncomingCall {
   }
 
   get shown(): PresentedCredentials {
-    this.#shown ??= { authorization: this.#call.metadata.get('authorization')[0]?.toString() };
+    this.#shown ??= this.credentials(this.#call.metadata.get('authorization')[0]?.toString());
     return this.#shown;
+  }
+
+  protected credentials(authorization: string | undefined): PresentedCredentials {
+    return { authorization };
   }
 
   get traceparent(): string | undefined {
@@ -60,7 +65,7 @@ export class GrpcJsCall implements IncomingCall {
   }
 
   deadlineEpochMs(): number {
-    return Number(this.#call.getDeadline());
+    return deadlines.get(streamOf(this.#call)) ?? Number(this.#call.getDeadline());
   }
 }
 
@@ -75,6 +80,11 @@ export class GrpcJsUnaryCall extends GrpcJsCall implements IncomingUnaryCall {
     requestReceived(call);
     this.#call = call;
     this.#callback = callback;
+  }
+
+  /** Unary calls share their connection's credentials, so that the token isn't checked for each call. */
+  protected override credentials(authorization: string | undefined): PresentedCredentials {
+    return credentialsOf(this.connection, authorization);
   }
 
   get cancelled(): boolean {
@@ -147,6 +157,13 @@ export class GrpcJsStreamCall extends GrpcJsSink implements IncomingStreamCall {
 export function streamOf(call: object): CallStream {
   // grpc-js has no public way to check whether it has ended a call. `server.test.ts` fails if this private member is removed.
   return (call as { readonly call: { readonly stream: CallStream } }).call.stream;
+}
+
+const deadlines = new WeakMap<object, number>();
+
+/** Gives a stream's call a deadline that only its handler enforces. */
+export function setDeadline(stream: object, epochMs: number): void {
+  deadlines.set(stream, epochMs);
 }
 
 /** The streams that have delivered at least one request to a handler. */

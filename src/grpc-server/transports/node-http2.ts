@@ -1,9 +1,4 @@
-/**
- * Serves plain unary calls on node:http2 (`listen.http2: node`) without grpc-js, whose per-call objects cost as much as HTTP/2
- * itself (ADR 21). grpc-js serves all other calls on the same connections.
- *
- * There is no deadline timer. The node responds before the deadline, and a client that stops waiting resets the stream.
- */
+/** Serves the client port with node:http2 and the grpc-js server (`listen.http2: node`). This is the fallback in ADR 21. */
 
 import {
   constants,
@@ -13,33 +8,23 @@ import {
   type ServerHttp2Session,
   type ServerHttp2Stream,
 } from 'node:http2';
-import type { Server, StatusObject, status } from '@grpc/grpc-js';
+import { type Server, status } from '@grpc/grpc-js';
 import { type UploadBudget, uploadWindow } from '../../core/admission/upload-window.ts';
 import { slotOf } from '../../env/connection-slots.ts';
 import type { Env } from '../../env/env.ts';
 import { endWhenOld } from '../../http2/connection-age.ts';
 import { initialWindow, windowMax } from '../../http2/frame.ts';
-import { frameMessage } from '../../http2/grpc-framing.ts';
 import { connectionWindow } from '../../http2/receive-window.ts';
 import type { CallAuthenticator } from '../call-authenticator.ts';
-import { credentialsOf } from '../caller-access.ts';
-import { failureHeaders, responseHeaders } from '../failure-block.ts';
-import { isPlainType, ownHeaders, PlainCall, timeoutMsOf } from '../grpc-protocol.ts';
-import {
-  type CallRoutes,
-  type IncomingUnaryCall,
-  nobody,
-  type PresentedCredentials,
-  previousAttemptsHeader,
-  type RejectUnread,
-  type TakeUnaryCall,
-} from '../incoming-call.ts';
+import { responseHeaders } from '../failure-block.ts';
+import { missingEncoding, timeoutMsOf } from '../grpc-protocol.ts';
+import type { CallRoutes, RejectUnread } from '../incoming-call.ts';
 import { authenticatedNodeStreams, type ServeNodeStream } from './authenticated-streams.ts';
+import { setDeadline } from './grpc-js-call.ts';
 import { completeStatus, shortenTimeout } from './grpc-js-headers.ts';
 import { ageGraceMs } from './own-connections.ts';
 
 export interface NodeHttp2Options {
-  readonly messageBytesMax: number;
   readonly connectionAgeMs: number;
 }
 
@@ -52,14 +37,12 @@ export interface NodeHttp2Dependencies {
   readonly endStreamsOf: (connection: object) => void;
 }
 
-/** Private members of grpc-js. `server.test.ts` fails if one is removed. */
+/** A private member of grpc-js. `server.test.ts` fails if it is removed. */
 interface GrpcInternals {
   readonly http2Servers: ReadonlyMap<Http2Server, unknown>;
-  /** Counts the stream as activity for the idle timeout. */
-  onStreamOpened(stream: ServerHttp2Stream): void;
 }
 
-/** Intercepts plain unary calls before they reach grpc-js. Call this after creating the connection injector. */
+/** Adds authentication and connection limits to grpc-js. Call this after creating the connection injector. */
 export function serveNodeHttp2(
   grpc: Server,
   dependencies: NodeHttp2Dependencies,
@@ -75,18 +58,15 @@ export function serveNodeHttp2(
       } else widenWindows(session, dependencies.uploads);
       endSessionWhenOld(session, dependencies, options);
     });
-    const others = http2.listeners('stream') as ServeNodeStream[];
+    const listeners = http2.listeners('stream') as ServeNodeStream[];
     http2.removeAllListeners('stream');
     const serve: ServeNodeStream = (stream, headers) => {
-      const take = isPlain(headers) ? dependencies.routes.unary.get(headers[':path'] as string) : undefined;
-      if (take === undefined) {
-        shortenTimeout(headers);
-        correctResponses(stream, headers, dependencies.routes.rejectUnread);
-        for (const other of others) other(stream, headers);
-        return;
-      }
-      internals.onStreamOpened(stream);
-      new NodeUnaryCall(stream, headers, dependencies, options.messageBytesMax, take).listen();
+      const { env, routes } = dependencies;
+      const isCompressed = (headers['grpc-encoding'] ?? 'identity') !== 'identity';
+      if (!isCompressed && routes.unary.has(headers[':path'] ?? '')) correctUnaryCall(stream, headers, env);
+      shortenTimeout(headers);
+      correctResponses(stream, headers, routes.rejectUnread);
+      for (const listener of listeners) listener(stream, headers);
     };
     http2.on('stream', authenticatedNodeStreams(dependencies.authenticator, serve));
   }
@@ -142,129 +122,20 @@ function correctResponses(
   stream.sendTrailers = (trailers) => sendTrailers.call(stream, complete(trailers));
 }
 
-function isPlain(headers: IncomingHttpHeaders): boolean {
-  if (!isPlainType(headers['content-type'] ?? '')) return false;
-  if (headers[':method'] !== 'POST') return false;
-  const encoding = headers['grpc-encoding'];
-  if (encoding !== undefined && encoding !== 'identity') return false;
-  const timeout = headers['grpc-timeout'];
-  return timeout === undefined || timeoutMsOf(timeout as string) !== undefined;
-}
-
-const withTrailers = { waitForTrailers: true };
-const okTrailers: OutgoingHttpHeaders = { 'grpc-status': '0', 'grpc-message': 'OK' };
-
-class NodeUnaryCall extends PlainCall implements IncomingUnaryCall {
-  readonly stream: ServerHttp2Stream;
-  readonly #headers: IncomingHttpHeaders;
-  readonly #arrivedEpochMs: number;
-  readonly #take: TakeUnaryCall;
-  readonly #rejectUnread: RejectUnread;
-  #responded = false;
-  #shown: PresentedCredentials | undefined;
-
-  constructor(
-    stream: ServerHttp2Stream,
-    headers: IncomingHttpHeaders,
-    { env, routes }: NodeHttp2Dependencies,
-    messageBytesMax: number,
-    take: TakeUnaryCall,
-  ) {
-    super(messageBytesMax);
-    this.stream = stream;
-    this.#headers = headers;
-    this.#arrivedEpochMs = env.clock.wallMicros() / 1000;
-    this.#take = take;
-    this.#rejectUnread = routes.rejectUnread;
+/** Makes grpc-js treat an uncompressed unary call as the built-in server does (`unary-call.ts`). */
+function correctUnaryCall(stream: ServerHttp2Stream, headers: IncomingHttpHeaders, { clock }: Env): void {
+  const timeoutMs = timeoutMsOf(String(headers['grpc-timeout']));
+  if (timeoutMs !== undefined) {
+    // Hide the deadline from grpc-js. Its timer would end the call without reporting whether a write was applied.
+    delete headers['grpc-timeout'];
+    setDeadline(stream, clock.wallMicros() / 1000 + timeoutMs);
   }
-
-  listen(): void {
-    const { stream } = this;
-    // Ignore stream errors. The `close` event follows and ends the call.
-    stream.on('error', ignore);
-    stream.on('close', () => this.over());
-    stream.on('data', (bytes: Buffer) => {
-      if (!this.#responded) this.receive(bytes);
-    });
-    stream.on('end', () => {
-      if (!this.#responded && !this.cancelled && this.finishRequest()) this.#take(this);
-    });
-  }
-
-  protected reject(code: status, details: string): void {
-    const path = this.#headers[':path'] as string;
-    this.fail(this.#rejectUnread({ path, isRetry: this.isRetry(), followsOthers: false, code, details }));
-  }
-
-  // ---- call state ----
-
-  get connection(): object {
-    return this.stream.session ?? nobody;
-  }
-
-  get shown(): PresentedCredentials {
-    this.#shown ??= credentialsOf(this.connection, this.#headers.authorization);
-    return this.#shown;
-  }
-
-  get traceparent(): string | undefined {
-    return this.#headers['traceparent'] as string | undefined;
-  }
-
-  get tracestate(): string | undefined {
-    return this.#headers['tracestate'] as string | undefined;
-  }
-
-  get cancelled(): boolean {
-    return this.isOver || this.stream.closed || this.stream.destroyed;
-  }
-
-  headerBytes(): number {
-    const headers = this.#headers;
-    let bytes = 0;
-    for (const name in headers) {
-      if (name.charCodeAt(0) === colon || ownHeaders.has(name)) continue;
-      const values = headers[name];
-      if (Array.isArray(values)) for (const value of values) bytes += name.length + value.length;
-      else bytes += name.length + (values as string).length;
-    }
-    return bytes;
-  }
-
-  isRetry(): boolean {
-    const attempts = this.#headers[previousAttemptsHeader];
-    return attempts !== undefined && Number(attempts) > 0;
-  }
-
-  deadlineEpochMs(): number {
-    const timeout = this.#headers['grpc-timeout'] as string | undefined;
-    if (timeout === undefined) return Number.POSITIVE_INFINITY;
-    return this.#arrivedEpochMs + (timeoutMsOf(timeout) as number);
-  }
-
-  // ---- response ----
-
-  response(message: Buffer): void {
-    if (this.#responded || this.cancelled) return;
-    this.#responded = true;
-    const { stream } = this;
-    stream.respond(responseHeaders, withTrailers);
-    stream.once('wantTrailers', sendOkTrailers);
-    stream.end(frameMessage(message));
-  }
-
-  /** Sends a trailers-only response. Any further request data is discarded. */
-  fail(status: StatusObject): void {
-    if (this.#responded || this.cancelled) return;
-    this.#responded = true;
-    this.stream.respond(failureHeaders(status), { endStream: true });
-  }
-}
-
-const colon = 58;
-
-function ignore(): void {}
-
-function sendOkTrailers(this: ServerHttp2Stream): void {
-  this.sendTrailers(okTrailers);
+  // grpc-js ignores the compression flag of a call that has no encoding.
+  stream.prependOnceListener('data', (bytes: Buffer) => {
+    if (bytes[0] === 0 || stream.headersSent || stream.closed || stream.destroyed) return;
+    const failure = { 'grpc-status': status.INTERNAL, 'grpc-message': missingEncoding };
+    stream.respond({ ...responseHeaders, ...failure }, { endStream: true });
+    // Closing the stream keeps grpc-js from executing the request.
+    stream.close();
+  });
 }
