@@ -5,6 +5,7 @@ import { backoffMs } from './backoff.ts';
 import { CALLS_MIN } from './batcher.ts';
 import type { Op } from './batcher-stream.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
+import { AttemptHistory } from './failover.ts';
 import {
   AttemptFailed,
   errorOf,
@@ -51,7 +52,7 @@ export interface Operation<Result> {
   readonly isWrite: boolean;
   /** Undefined for reads. */
   readonly requestId?: Uint8Array | undefined;
-  /** True for a CRDT update, which stays in the region of an attempt that may have been applied. */
+  /** True for a CRDT update. If an attempt may have been applied, the retries stay in that attempt's region. */
   readonly staysInRegion?: boolean;
   /** The endpoint to try first, if it is reachable. */
   readonly preferred?: Endpoint | undefined;
@@ -98,16 +99,16 @@ export class Attempts {
   /** Runs an operation and returns its result. Throws KindredError. */
   async run<Result>(operation: Operation<Result>, options: CallOptions): Promise<Result> {
     using budget = prepared(operation.isWrite, () => new RetryBudget(options, this.#defaults));
-    let isUncertain = false;
-    let last: Endpoint | undefined;
-    let origin: Endpoint | undefined;
-    for (let attempt = 1; ; attempt++) {
-      const progress = { attempt, isUncertain };
+    const history = new AttemptHistory<Endpoint>();
+    for (;;) {
+      const { last, origin } = history;
+      const attempt = history.failures + 1;
+      const progress = { attempt, isUncertain: history.isUncertain };
       // Count the attempt before the first await, so that the rest of a synchronous burst sees it. No await can throw.
       const batchable = attempt === 1 && operation.batchable !== undefined ? 1 : 0;
       this.#batchableInFlight += batchable;
       let chosen = await this.#endpoint(operation, budget, last);
-      if (origin !== undefined && chosen.kind === 'endpoint')
+      if (origin !== undefined && operation.staysInRegion === true && chosen.kind === 'endpoint')
         chosen = {
           kind: 'endpoint',
           endpoint: await this.#regions.near(origin, chosen.endpoint, budget.signal),
@@ -117,16 +118,17 @@ export class Attempts {
       if (result.kind === 'succeeded') return result.value;
 
       const failure: Failure = result.failure;
-      isUncertain ||= outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true;
+      history.failed(
+        chosen.kind === 'endpoint' ? chosen.endpoint : undefined,
+        outcomeOf(failure) === 'UNKNOWN' || operation.isUncertain?.() === true,
+      );
       const waitMs = backoffMs(attempt, Math.random(), retryAfterMs(failure));
       // Don't back off past the deadline.
       if (attempt >= budget.attempts || !isRetryable(failure) || waitMs >= budget.remainingMs) {
         const { isWrite, requestId } = operation;
-        throw errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain });
+        throw errorOf(failure, { isWrite, requestId, attempts: attempt, isUncertain: history.isUncertain });
       }
       await pause(waitMs, budget.signal);
-      if (chosen.kind === 'endpoint') last = chosen.endpoint;
-      if (isUncertain && operation.staysInRegion === true) origin ??= last;
     }
   }
 

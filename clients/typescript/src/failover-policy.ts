@@ -1,5 +1,7 @@
 /** Decides which region a client uses. Every client library runs the cases in clients/conformance/failover-policy.json. */
 
+import { usableRegions } from './failover.ts';
+
 /** The state of a node that responded to a probe. */
 export interface NodeHealth {
   readonly region: string;
@@ -30,7 +32,7 @@ export class FailoverPolicy {
   /** Takes the responses to one round of probes. */
   observe(nowMs: number, nodes: readonly NodeHealth[]): void {
     const ready = nodes.filter((node) => node.ready);
-    const usable = this.#regions.filter((region) => ready.some((node) => node.region === region));
+    const usable = usableRegions(this.#regions, nodes);
     const isHomeHealthy =
       usable.includes(this.#home) &&
       ready.every(({ region, lagMs }) => region !== this.#home || lagMs < LAG_MS_MAX);

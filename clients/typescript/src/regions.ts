@@ -3,6 +3,7 @@
 import { ClientError, Status } from 'nice-grpc';
 import type { Attempts } from './attempts.ts';
 import type { Endpoint, Endpoints } from './endpoints.ts';
+import { unknownRegion } from './failover.ts';
 import { FailoverPolicy, type NodeHealth } from './failover-policy.ts';
 import type { Node, RegionStatus } from './gen/kindred/v1/topology.ts';
 
@@ -158,19 +159,14 @@ export class Regions {
     return { region, ready, lagMs: Math.max(0, ...lagsMs) };
   }
 
-  /** An unknown name may be a typo, but it may also be a region that has been removed, so the client only warns. */
+  /** Warns once about each configured region that the cluster doesn't have. */
   #reportUnknown(nodes: readonly Node[]): void {
     if (nodes.length === 0) return;
-    const known = [...new Set(nodes.map(({ datacenter }) => datacenter))].filter(Boolean).sort();
     for (const name of this.#unreported) {
-      if (known.includes(name)) continue;
+      const problem = unknownRegion(name, nodes);
+      if (problem === undefined) continue;
       this.#unreported.delete(name);
-      const regions =
-        known.length === 0 ? 'the cluster has no regions' : `the regions are ${known.join(', ')}`;
-      process.emitWarning(
-        `unknown region "${name}" (${regions}); check the region and failover settings`,
-        'KindredWarning',
-      );
+      process.emitWarning(`${problem}; check the region and failover settings`, 'KindredWarning');
     }
   }
 }

@@ -4,6 +4,7 @@
  */
 
 import { isIPv6 } from 'node:net';
+import { AttemptHistory, EndpointPicker } from '../../../clients/typescript/src/failover.ts';
 import { type ParsedUrl, parseUrl } from '../../../clients/typescript/src/url.ts';
 import { hostProblem } from '../../config/host.ts';
 import { UsageError } from '../output/terminal.ts';
@@ -102,6 +103,7 @@ export class ClusterClient {
   readonly endpoints: readonly string[];
   readonly #options: ClientOptions & ConnectionOptions;
   readonly #connections = new Map<string, NodeConnection>();
+  readonly #picker = new EndpointPicker<string>('as-listed');
 
   constructor(endpoints: readonly string[], options: ClientOptions) {
     const { token } = options;
@@ -118,6 +120,17 @@ export class ClusterClient {
   withTimeouts(timeouts: Pick<ConnectionOptions, 'timeoutMs' | 'keepaliveMs'>): ClusterClient {
     const { tls, token } = this.#options;
     return new ClusterClient(this.endpoints, { tls, token, ...timeouts });
+  }
+
+  /** Yields each endpoint once, in the order in which a call should try them. */
+  *candidates(): Generator<string, void, undefined> {
+    const tried = new Set<string>();
+    for (;;) {
+      const endpoint = this.#picker.next(this.endpoints, (one) => !tried.has(one));
+      if (endpoint === undefined) return;
+      tried.add(endpoint);
+      yield endpoint;
+    }
   }
 
   /** A {@link read} that consists of one call. */
@@ -236,17 +249,16 @@ export class ClusterClient {
     ask: (node: Node, isAgain: boolean) => Promise<Response>,
     mayRetryAt?: RetryCheck,
   ): Promise<Response> {
-    /** The first endpoint that may have applied the write. */
-    let origin: string | undefined;
+    const history = new AttemptHistory<string>();
     let last: CallFailure | undefined;
-    for (const endpoint of this.endpoints) {
+    for (const endpoint of this.candidates()) {
+      const { origin } = history;
       if (origin !== undefined && (await mayRetryAt?.(this, origin, endpoint)) === false) continue;
       try {
-        const isAgain = last !== undefined;
-        return await this.at(endpoint, writes, (node) => ask(node, isAgain));
+        return await this.at(endpoint, writes, (node) => ask(node, history.failures > 0));
       } catch (error) {
         if (!(error instanceof CallFailure)) throw error;
-        const failure = origin !== undefined ? error.afterUnknown() : error;
+        const failure = history.isUncertain ? error.afterUnknown() : error;
         // Keep an earlier configuration or overload error, because it is more useful than a report that this node is unreachable.
         const saysLess =
           (last?.isMistake === true || last?.reason === 'NODE_OVERLOADED') &&
@@ -257,7 +269,7 @@ export class ClusterClient {
         // provider's keys.
         const mayWorkElsewhere = error.isEndpointSpecific || error.reason === 'NODE_OVERLOADED';
         if (!mayWorkElsewhere) break;
-        if (error.outcome === 'unknown') origin ??= endpoint;
+        history.failed(endpoint, error.outcome === 'unknown');
       }
     }
     throw last as CallFailure;

@@ -1,5 +1,6 @@
 /** Keeps a command within the region that its URL or the environment names. */
 
+import { unknownRegion, usableRegions } from '../../../clients/typescript/src/failover.ts';
 import type { GetTopologyResponse } from '../../gen/kindred/v1/topology.ts';
 import { UsageError } from '../output/terminal.ts';
 import type { ClusterClient } from './client.ts';
@@ -31,17 +32,15 @@ export async function endpointsInRegion(
     (one) => isIn(ownRegion, one) && isReady(one),
     (one) => isIn(ownRegion, one) || (isReady(one) && failover.some((name) => isIn(name, one))),
   );
-  const region =
-    [ownRegion, ...failover].find((name) => probes.some((one) => isIn(name, one) && isReady(one))) ??
-    ownRegion;
+  const statuses = probes.flatMap(({ response }) => response?.regionStatus ?? []);
+  const [region = ownRegion] = usableRegions([ownRegion, ...failover], statuses);
   const found = probes.filter((one) => isIn(region, one));
   const first = found.find(isReady) ?? found[0];
-  // An unknown name may be a typo, but it may also be a region that has been removed, so the command continues if it can.
   for (const name of failover) {
-    const problem = unknownRegion(name, probes);
+    const problem = regionProblem(name, probes);
     if (problem !== undefined) notify(`warning: can't fail over to ${name}: ${problem}`);
   }
-  const problem = unknownRegion(ownRegion, probes);
+  const problem = regionProblem(ownRegion, probes);
   if (first === undefined)
     throw problem === undefined ? noEndpoint(ownRegion, probes) : new UsageError(problem);
   if (region !== ownRegion)
@@ -58,14 +57,10 @@ export async function isSameRegion(client: ClusterClient, origin: string, wanted
 }
 
 /** Describes the problem if a node has responded and its cluster has no such region. */
-function unknownRegion(name: string, probes: readonly Probe[]): string | undefined {
+function regionProblem(name: string, probes: readonly Probe[]): string | undefined {
   const response = probes.find((one) => one.response !== undefined)?.response;
   if (response === undefined) return undefined;
-  if (response.regionStatus === undefined) return `unknown region "${name}" (the cluster has no regions)`;
-  const known = [...new Set(response.topology?.nodes.map(({ datacenter }) => datacenter))]
-    .filter(Boolean)
-    .sort();
-  return known.includes(name) ? undefined : `unknown region "${name}" (the regions are ${known.join(', ')})`;
+  return unknownRegion(name, response.regionStatus === undefined ? [] : (response.topology?.nodes ?? []));
 }
 
 function listedRegion({ response }: Probe, endpoint: string): string | undefined {
@@ -73,8 +68,8 @@ function listedRegion({ response }: Probe, endpoint: string): string | undefined
 }
 
 /**
- * Returns the probes that have finished, in the order of the endpoints. An unreachable region takes the whole timeout, which may be an
- * hour, so this returns as soon as one probe `isBest`, or once one `isUsable` and `bestWaitMs` has passed.
+ * Returns the probes that have finished, in the order of the endpoints. Probing an unreachable region takes the whole timeout,
+ * which may be an hour. The wait therefore ends as soon as one probe satisfies `isBest`. After `bestWaitMs`, `isUsable` is enough.
  */
 function probeAll(
   client: ClusterClient,

@@ -24,7 +24,7 @@ interface ResumeOptions<Message> {
  * permanent failure, and when the stream has been interrupted for too long.
  */
 export async function* resumedStream<Message>(
-  { endpoints }: ClusterClient,
+  client: ClusterClient,
   { stop, open, isTransient, waitsForFirst = false }: ResumeOptions<Message>,
 ): AsyncGenerator<Message, void, undefined> {
   let mayRetry = waitsForFirst;
@@ -32,7 +32,7 @@ export async function* resumedStream<Message>(
   /** Returns the last failure, or undefined if every node ended its call normally. */
   async function* round(): AsyncGenerator<Message, CallFailure | undefined, undefined> {
     let last: CallFailure | undefined;
-    for (const endpoint of endpoints) {
+    for (const endpoint of client.candidates()) {
       if (stop.aborted) break;
       try {
         for await (const message of open(endpoint)) {
