@@ -9,20 +9,14 @@ export interface BackgroundService {
   stop(): Promise<void> | void;
 }
 
-/**
- * Manages a service's abort signal, in-flight tasks and timers. A service that runs all of its work through this class can shut
- * down just by calling `stop`.
- */
-export class TaskGroup {
+/** Tracks a service's in-flight tasks, and aborts them through one signal. A service with timers uses `TaskGroup` instead. */
+export class AbortableTasks {
   readonly #controller = new AbortController();
   readonly #running = new Set<Promise<unknown>>();
-  readonly #timers: Pick<Timers, 'after' | 'every'>;
-  readonly #pending = new Set<Timer>();
   readonly #onError: (error: unknown) => void;
 
   /** `onError` receives the error of every task that fails. */
-  constructor(timers: Pick<Timers, 'after' | 'every'>, onError: (error: unknown) => void) {
-    this.#timers = timers;
+  constructor(onError: (error: unknown) => void) {
     this.#onError = onError;
   }
 
@@ -31,13 +25,30 @@ export class TaskGroup {
     return this.#controller.signal;
   }
 
-  /** Runs `task` now, unless the group has stopped. Resolves when the task has finished, and never rejects. */
+  /** Runs `task` now, unless `stop` has been called. Resolves when the task has finished, and never rejects. */
   async run(task: Task): Promise<void> {
     if (this.signal.aborted) return;
     const running = (async () => task(this.signal))().catch(this.#onError);
     this.#running.add(running);
     await running;
     this.#running.delete(running);
+  }
+
+  /** Aborts the signal, and resolves when all tasks have finished. */
+  async stop(): Promise<void> {
+    this.#controller.abort();
+    await Promise.all(this.#running);
+  }
+}
+
+/** Adds timers to `AbortableTasks`. A service that runs all of its work through this class shuts down just by calling `stop`. */
+export class TaskGroup extends AbortableTasks {
+  readonly #timers: Pick<Timers, 'after' | 'every'>;
+  readonly #pending = new Set<Timer>();
+
+  constructor(timers: Pick<Timers, 'after' | 'every'>, onError: (error: unknown) => void) {
+    super(onError);
+    this.#timers = timers;
   }
 
   /** Runs `task` once after `delayMs`. */
@@ -64,10 +75,10 @@ export class TaskGroup {
   }
 
   /** Aborts the signal, cancels the timers, and resolves when all tasks have finished. */
-  async stop(): Promise<void> {
-    this.#controller.abort();
+  override stop(): Promise<void> {
+    const stopped = super.stop();
     for (const timer of this.#pending) timer.cancel();
-    await Promise.all(this.#running);
+    return stopped;
   }
 
   #track(timer: Timer): Timer {

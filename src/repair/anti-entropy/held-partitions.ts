@@ -41,10 +41,15 @@ export interface HeldPartition {
   unsynced: boolean;
   /** The keys of the records that were corrupt at the last rebuild. */
   damaged: ReadonlySet<string> | undefined;
-  /** The rebuild in progress. Replacing or clearing it cancels that rebuild. */
+  /** The rebuild in progress. Use `cancelRebuild` to end it early. */
   rebuild: TreeRebuild | undefined;
   /** Resolves when the records that are being dropped are gone. */
   emptying: Promise<void> | undefined;
+}
+
+export function cancelRebuild(held: HeldPartition): void {
+  held.rebuild?.cancel();
+  held.rebuild = undefined;
 }
 
 export interface HeldPartitionsDependencies {
@@ -172,11 +177,11 @@ export class HeldPartitions {
     this.#byId = this.#heldNow(byId);
     this.#all = this.#byId.filter((held) => held !== undefined);
     const gone = all.filter(({ id }) => this.#byId[id] === undefined);
-    for (const held of gone) held.rebuild = undefined;
+    for (const held of gone) cancelRebuild(held);
     this.#migrateTrees(buckets, byId);
     for (const held of doubted.length === 0 ? [] : this.#all) {
       held.doubted = [...new Set([...held.doubted, ...doubted])];
-      held.rebuild = undefined;
+      cancelRebuild(held);
     }
     this.#incomplete = this.#buckets.ownerClasses.map(
       (_, tree) => this.#all.filter((held) => held.replicaIn.includes(tree) && !isComplete(held)).length,

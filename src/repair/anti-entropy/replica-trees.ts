@@ -24,6 +24,7 @@ import type { TreeStore } from '../../storage/stores/tree-store.ts';
 import {
   assignAll,
   type ComparedScope,
+  cancelRebuild,
   type HeldPartition,
   HeldPartitions,
   type HeldPartitionsDependencies,
@@ -82,7 +83,7 @@ export class ReplicaTrees implements BackgroundService {
   #storing: Promise<void> | undefined;
   #reading = false;
   #started = false;
-  #stopped = false;
+  readonly #stopping = new AbortController();
   #polls = 0;
   #nextRound = 0;
   #rebuilt = 0;
@@ -164,7 +165,7 @@ export class ReplicaTrees implements BackgroundService {
       // Remove the saved trees before the next write makes them stale, or a later map could make the stale trees look valid.
       if (held.stored) this.#forget(held);
     }
-    if (this.#started && !this.#stopped) this.#readIncomplete();
+    if (this.#started && !this.#stopping.signal.aborted) this.#readIncomplete();
   }
 
   #readIncomplete(): void {
@@ -179,7 +180,8 @@ export class ReplicaTrees implements BackgroundService {
 
   /** Stops rebuilding and saves the complete trees. Later writes still update the trees. */
   async stop(): Promise<void> {
-    this.#stopped = true;
+    this.#stopping.abort();
+    for (const { rebuild } of this.#held.all) rebuild?.cancel();
     this.#turnTimer?.cancel();
     this.#storeTimer?.cancel();
     await this.#working;
@@ -251,7 +253,7 @@ export class ReplicaTrees implements BackgroundService {
     // The hashes of the deleted records may still be included in another tree.
     if (isPartial || held.doubted.length > 0) this.#held.invalidate(held);
     const isRead = held.rebuild !== undefined;
-    held.rebuild = undefined;
+    cancelRebuild(held);
     const removed = remove();
     held.emptying = removed.catch(() => undefined);
     await removed;
@@ -353,7 +355,7 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   #enqueue(partition: PartitionId): void {
-    if (this.#stopped || this.#queue.has(partition)) return;
+    if (this.#stopping.signal.aborted || this.#queue.has(partition)) return;
     const waiting = Promise.withResolvers<void>();
     // Avoid an unhandled rejection. The error also goes to `onError`.
     waiting.promise.catch(() => undefined);
@@ -380,7 +382,7 @@ export class ReplicaTrees implements BackgroundService {
       this.#reading = true;
       try {
         const held = this.#held.of(partition);
-        if (!this.#stopped && held !== undefined) await this.#rebuild(held);
+        if (!this.#stopping.signal.aborted && held !== undefined) await this.#rebuild(held);
         waiting.resolve();
       } catch (error) {
         waiting.reject(error);
@@ -399,10 +401,11 @@ export class ReplicaTrees implements BackgroundService {
       partitions: this.#options.partitions,
     });
     held.rebuild = rebuild;
-    // A map change that cancels this rebuild also requeues the partition, if this node still holds it.
-    const isOver = (): boolean => this.#stopped || held.rebuild !== rebuild;
+    if (this.#stopping.signal.aborted) rebuild.cancel();
     try {
-      if (!(await rebuild.run(isOver)) || isOver()) return;
+      await rebuild.run();
+      // A map change that cancels this rebuild also requeues the partition, if this node still holds it.
+      if (rebuild.signal.aborted) return;
     } finally {
       held.rebuild = undefined;
     }

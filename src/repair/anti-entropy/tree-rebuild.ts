@@ -46,6 +46,7 @@ export class TreeRebuild {
   readonly trees: readonly PartitionTree[];
   readonly #deps: TreeRebuildDependencies;
   readonly #partitions: number;
+  readonly #controller = new AbortController();
   #keys = 0;
   readonly #corrupt = new Set<string>();
 
@@ -69,11 +70,20 @@ export class TreeRebuild {
     return this.#corrupt.size === 0 ? undefined : this.#corrupt;
   }
 
+  /** Aborted when `cancel` is called. The trees must then be discarded. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  cancel(): void {
+    this.#controller.abort();
+  }
+
   /**
-   * Reads the partition. From this call on, the caller must also apply every write in the partition to `trees`. Resolves to false
-   * if stopped. Rejects with EngineError.
+   * Reads the partition. From this call on, the caller must also apply every write in the partition to `trees`. Resolves early
+   * if the rebuild is canceled. Rejects with EngineError.
    */
-  async run(isStopped: () => boolean): Promise<boolean> {
+  async run(): Promise<void> {
     const { records, throttle } = this.#deps;
     const entries = records.entries(this.partition)[Symbol.asyncIterator]();
     // The first `next` call takes the snapshot. Pending writes may be missing from it, so collect them in the same tick.
@@ -84,7 +94,7 @@ export class TreeRebuild {
     try {
       for (;;) {
         const { done, value } = await next;
-        if (isStopped()) return false;
+        if (this.signal.aborted) return;
         if (done === true) break;
         const [recordKey, read] = value;
         this.#keys++;
@@ -93,7 +103,7 @@ export class TreeRebuild {
         sliceBytes += recordKey.length + (read.kind === 'found' ? read.record.length : 0);
         if (sliceKeys === keysPerSlice) {
           await throttle.take(sliceKeys, sliceBytes);
-          if (isStopped()) return false;
+          if (this.signal.aborted) return;
           sliceKeys = 0;
           sliceBytes = 0;
         }
@@ -103,7 +113,6 @@ export class TreeRebuild {
       await entries.return?.();
     }
     if (sliceKeys > 0) await throttle.take(sliceKeys, sliceBytes);
-    return !isStopped();
   }
 
   #addUnstored(): ReadonlySet<string> {

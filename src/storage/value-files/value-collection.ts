@@ -8,6 +8,7 @@
  */
 
 import { Semaphore } from '../../env/async.ts';
+import { AbortableTasks, type BackgroundService } from '../../env/background-service.ts';
 import { EngineError } from '../engine.ts';
 import { entryBytes } from './value-entry.ts';
 import { BrokenFileError, type FoundValue, type LargeValue, type ValueFiles } from './value-files.ts';
@@ -39,19 +40,19 @@ const filesExaminedPerRollover = 2;
 const movedBytes = 1024 * 1024;
 const movedValues = 64;
 
-export class ValueCollection {
+export class ValueCollection implements BackgroundService {
   readonly #deps: ValueCollectionDependencies;
   /** The file that was examined last. */
   #last = 0;
-  #isStopped = false;
   /** The number of files left to examine. */
   #polls = 0;
-  #running: Promise<void> = Promise.resolve();
+  readonly #tasks: AbortableTasks;
   /** Keeps a purge and an ordinary collection from moving values at the same time. */
   readonly #exclusive = new Semaphore(1);
 
   constructor(dependencies: ValueCollectionDependencies) {
     this.#deps = dependencies;
+    this.#tasks = new AbortableTasks(dependencies.onFailed);
   }
 
   fileFull(): void {
@@ -64,30 +65,30 @@ export class ValueCollection {
   }
 
   #poll(times: number): void {
+    const isIdle = this.#polls === 0;
     this.#polls += times;
-    if (this.#polls > times || this.#isStopped) return;
-    this.#running = this.#collect().catch(this.#deps.onFailed);
+    if (isIdle) void this.#tasks.run((signal) => this.#collect(signal));
   }
 
-  async #collect(): Promise<void> {
-    while (this.#polls > 0 && !this.#isStopped) {
+  async #collect(signal: AbortSignal): Promise<void> {
+    while (this.#polls > 0 && !signal.aborted) {
       const isRemoved = await this.#exclusive.run(() => this.#collectNext());
       if (!isRemoved) this.#polls--;
     }
   }
 
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    await this.#running;
+    await this.#tasks.stop();
+    // Wait for a purge, which reports its errors to its caller and so isn't one of the tasks.
     await this.#exclusive.run(async () => {});
   }
 
-  /** Calls `seal`, and then rewrites each file that has a value of a key for which `isGone` is true, however much of it is live. */
+  /** Calls `seal`, and then removes the values of the keys that match `isGone`. Their files are rewritten even if mostly live. */
   purge(seal: () => Promise<void>, isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
     return this.#exclusive.run(async () => {
-      if (!this.#isStopped) await seal();
+      if (!this.#tasks.signal.aborted) await seal();
       for (const file of this.#deps.files.complete) {
-        if (this.#isStopped || signal.aborted) return;
+        if (this.#tasks.signal.aborted || signal.aborted) return;
         if (await this.#mayHold(file, isGone)) await this.#rewrite(file, Number.POSITIVE_INFINITY);
       }
     });
@@ -119,10 +120,10 @@ export class ValueCollection {
     if (left === undefined) return false;
     for (const values of inPortions(left)) {
       const copies = this.#copiesOf(values);
-      if (copies === undefined || this.#isStopped) return false;
+      if (copies === undefined || this.#tasks.signal.aborted) return false;
       await this.#move(values, copies);
     }
-    if (this.#isStopped) return false;
+    if (this.#tasks.signal.aborted) return false;
     await this.#deps.unused();
     await this.#deps.files.remove(file);
     return true;
@@ -140,7 +141,7 @@ export class ValueCollection {
           bytes += entryBytes(value.key, value.place.length);
           left.push(value);
         }
-        if (bytes >= liveBytesMax || this.#isStopped) return undefined;
+        if (bytes >= liveBytesMax || this.#tasks.signal.aborted) return undefined;
       }
       return left;
     } catch (error) {
