@@ -70,7 +70,7 @@ export class StoreCatchUp {
    * writes may be lost, and an operator has to accept that loss. With a replication factor of 1, there is no peer to sync with.
    */
   #knowsAll(ownerClass: OwnerClass): boolean {
-    const { map, ownersOf } = this.#deps;
+    const { self, map, ownersOf } = this.#deps;
     const { voters = [], lost } = map();
     const byNode = new Map(voters.map((voter) => [voter.node, voter]));
     const isKnown = ({ node, store }: VotingStore): boolean =>
@@ -78,7 +78,7 @@ export class StoreCatchUp {
     const isAccepted = ({ store, isGivenUp }: VotingStore): boolean =>
       isGivenUp === true || lost.includes(store);
     for (const owners of ownersOf(ownerClass)) {
-      if (owners.length === 1) continue;
+      if (owners.length === 1 || !owners.includes(self)) continue;
       const forgotten = owners.flatMap((node) => byNode.get(node) ?? []).filter((voter) => !isKnown(voter));
       if (forgotten.length >= quorumOf(owners.length) && !forgotten.every(isAccepted)) return false;
     }

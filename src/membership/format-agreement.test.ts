@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from 'vitest';
+import { type NodeId, nodeId } from '../core/identity.ts';
 import { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import { silentLogger } from '../observe/log.ts';
 import { FormatAgreement } from './format-agreement.ts';
@@ -8,6 +9,7 @@ let storing: Map<number, () => void>;
 let identity: {
   format: number;
   writtenFormat: number;
+  layoutWitnesses: NodeId[];
   raiseFormat(format: number): Promise<void>;
   noteWrittenFormat(format: number): Promise<void>;
   onFormatStored(listener: (format: number) => void): void;
@@ -18,12 +20,16 @@ let others: string[];
 let handshake: Hello | undefined;
 let news: Map<string, string>;
 let agreement: FormatAgreement;
+let founding: number;
+let hasJoined: boolean;
+let joined: PromiseWithResolvers<void>;
 
 beforeEach(() => {
   storing = new Map();
   identity = {
     format: 1,
     writtenFormat: 0,
+    layoutWitnesses: [nodeId('n2')],
     async raiseFormat(format) {
       this.format = format;
       await new Promise<void>((resolve) => storing.set(format, resolve));
@@ -39,6 +45,9 @@ beforeEach(() => {
   others = ['n2'];
   handshake = undefined;
   news = new Map();
+  founding = 1;
+  hasJoined = false;
+  joined = Promise.withResolvers();
   agreement = new FormatAgreement(
     {
       log: silentLogger(),
@@ -49,6 +58,10 @@ beforeEach(() => {
         },
       },
       peers: {
+        joined: joined.promise,
+        get hasJoined() {
+          return hasJoined;
+        },
         processOf: (node) => (node === 'n2' ? handshake : undefined),
         onViewChange: () => {},
         recheck: () => {},
@@ -59,7 +72,7 @@ beforeEach(() => {
       },
       closing: { isFormatWanted: false, wantFormat: () => {}, onFormatWanted: () => {} },
       onDemand: [],
-      foundingFormat: () => 1,
+      foundingFormat: (isLayoutAccepted) => (isLayoutAccepted ? founding : 1),
     },
     { generation: 10, forcedFormat: 3 },
   );
@@ -69,6 +82,16 @@ beforeEach(() => {
 function handshakeOf(fields: Partial<Hello>): Hello {
   return Hello.fromPartial({ nodeId: 'n2', generation: 20, ...fields });
 }
+
+test('adopts the founding format only after the witnesses have accepted the layout', async () => {
+  founding = 10;
+  agreement.checkHandshake(handshakeOf({}));
+  expect(agreement.writable).toBe(1);
+  hasJoined = true;
+  joined.resolve();
+  await joined.promise;
+  expect(agreement.writable).toBe(10);
+});
 
 test('announces a format only after it is on disk', async () => {
   agreement.checkHandshake(handshakeOf({ storageFormat: 2 }));

@@ -1,9 +1,9 @@
 /** Runs this node's side of the storage format negotiation (core/membership/storage-format.ts). */
 
+import { closedEpochsFormat, firstFormat } from '../core/format-numbers.ts';
 import type { GossipState, MemberNews } from '../core/membership/gossip-state.ts';
 import {
   encodeFormatEntry,
-  firstFormat,
   formatIn,
   formatToHold,
   formatToWrite,
@@ -14,7 +14,6 @@ import {
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { Logger } from '../observe/log.ts';
 import { formatOf, newestFormatOf } from '../peer-link/compatibility.ts';
-import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
 import type { IdentityStore } from '../storage/stores/identity-store.ts';
 import type { FormatOnDemand } from './format-on-demand.ts';
 
@@ -24,13 +23,15 @@ const formatEntry = 'storage-format';
 export interface FormatAgreementDependencies {
   readonly log: Logger;
   readonly layout: { readonly others: readonly { readonly id: string }[] };
-  /** Returns the format that map 1 requires. Returns `firstFormat` under a later map, and while the node waits for witnesses. */
-  readonly foundingFormat: () => number;
+  /** Returns the format that the cluster may write without negotiating it. See `foundingFormatOf`. */
+  readonly foundingFormat: (isLayoutAccepted: boolean) => number;
   readonly identity: Pick<
     IdentityStore,
-    'format' | 'writtenFormat' | 'raiseFormat' | 'noteWrittenFormat' | 'onFormatStored'
+    'format' | 'writtenFormat' | 'raiseFormat' | 'noteWrittenFormat' | 'onFormatStored' | 'layoutWitnesses'
   >;
   readonly peers: {
+    readonly joined: Promise<unknown>;
+    readonly hasJoined: boolean;
     processOf(node: string): Hello | undefined;
     onViewChange(listener: () => void): void;
     recheck(): void;
@@ -61,11 +62,14 @@ export class FormatAgreement {
   readonly #options: FormatAgreementOptions;
   /** The format that this node's store has on disk. */
   #stored: number;
+  /** True if this node started with a changed layout, which other members have to accept first. */
+  readonly #needsWitnesses: boolean;
 
   constructor(deps: FormatAgreementDependencies, options: FormatAgreementOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#stored = deps.identity.format;
+    this.#needsWitnesses = deps.identity.layoutWitnesses.length > 0;
   }
 
   /** Announces this node's format, and subscribes to the events that may make a format upgrade possible. */
@@ -94,6 +98,7 @@ export class FormatAgreement {
     peers.onViewChange(consider);
     // A node without peers gets none of these events, so check once now.
     consider();
+    if (this.#needsWitnesses) void peers.joined.then(() => this.#adoptFoundingFormat());
   }
 
   /** The newest format that may be written. Every member can read this format and can't be downgraded below it. */
@@ -103,7 +108,7 @@ export class FormatAgreement {
 
   /** Upgrades this store to a newly accepted peer's format, because the peer may already be sending records in that format. */
   checkHandshake(peer: Hello): void {
-    this.adoptFoundingFormat();
+    this.#adoptFoundingFormat();
     const format = formatOf(peer);
     if (format > this.#deps.identity.format) this.#raise(format);
   }
@@ -112,8 +117,8 @@ export class FormatAgreement {
    * Call this once peers have accepted this node's configuration. An older release can't start with a configuration that requires a
    * newer format, so that format needs no negotiation. The first local CRDT update then doesn't wait for other regions.
    */
-  adoptFoundingFormat(): void {
-    const format = this.#deps.foundingFormat();
+  #adoptFoundingFormat(): void {
+    const format = this.#deps.foundingFormat(!this.#needsWitnesses || this.#deps.peers.hasJoined);
     if (format > this.#deps.identity.format) this.#raise(format);
     if (format > this.writable) this.#noteWritten(format);
   }

@@ -13,8 +13,9 @@ import {
   type MapMember,
   membersOf,
 } from '../core/cluster-map/cluster-map.ts';
-import { formatOfMap, regionsFormat } from '../core/cluster-map/map-format.ts';
+import { formatOfMap } from '../core/cluster-map/map-format.ts';
 import { membersAt } from '../core/cluster-map/member-address.ts';
+import { regionsFormat } from '../core/format-numbers.ts';
 import type { NodeId } from '../core/identity.ts';
 import { isLost } from '../core/membership/store-validity.ts';
 import { IdentityError } from '../storage/stores/identity-format.ts';
@@ -46,7 +47,7 @@ export async function adoptStoredMap(
   if (map === undefined || map.number === 1) {
     // Map 1 is never stored, so lock out earlier releases here. The configuration may have regions by mistake, so the node doesn't
     // report this format to peers until one of them accepts the configuration. A node that waits for witnesses stores no data, and
-    // adopts the format once all of them have accepted it (wiring/wire-peers.ts).
+    // adopts the format once all of them have accepted it (membership/format-agreement.ts).
     if (hasRegions(layout.map) && identity.layoutWitnesses.length === 0)
       identity.adoptLocalFormat(regionsFormat);
     return;

@@ -4,7 +4,7 @@
  * use the newest version that both support. The storage format covers records, which are sent exactly as they are stored.
  */
 
-import { firstFormat } from '../core/membership/storage-format.ts';
+import { firstFormat } from '../core/format-numbers.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 
 /** The supported protocol versions. Raise `oldest` only when no supported release still needs that version. */

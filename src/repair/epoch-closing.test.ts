@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import type { VersionedRecord } from '../core/causality/record.ts';
+import { closedEpochsFormat } from '../core/format-numbers.ts';
 import { nodeId, replicaId } from '../core/identity.ts';
-import { closedEpochsFormat } from '../storage/stores/identity-format.ts';
 import { EpochClosing, type EpochClosingDependencies } from './epoch-closing.ts';
 
 const peer = nodeId('b');

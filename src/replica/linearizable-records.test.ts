@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../test/support/fakes/controlled-engine.ts';
+import { linearizableFormat } from '../core/format-numbers.ts';
 import { partitionId } from '../core/identity.ts';
 import { stableOwnerClass } from '../core/layout/owner-class.ts';
 import { absentSince } from '../core/linearizable/linearizable-record.ts';
@@ -10,7 +11,6 @@ import { noPromise } from '../core/linearizable/partition-promise.ts';
 import { stampOf } from '../core/linearizable/stamp.ts';
 import { systemEnv } from '../env/system-env.ts';
 import { GroupCommit } from '../storage/engines/group-commit.ts';
-import { linearizableFormat } from '../storage/stores/identity-format.ts';
 import { openPromiseStore } from '../storage/stores/promise-store.ts';
 import { RecordStore } from '../storage/stores/record-store.ts';
 import { openRequestStore } from '../storage/stores/request-store.ts';

@@ -1,5 +1,6 @@
 /** The stores of one data directory. They open and close in a fixed order, and they fail together. */
 
+import { valueFilesFormat } from '../core/format-numbers.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
@@ -9,7 +10,7 @@ import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
 import { hintPrefix, recordKeyOfHint } from './stores/hint-format.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
-import { IdentityError, type IdentityOptions, valueFilesFormat } from './stores/identity-format.ts';
+import { IdentityError, type IdentityOptions } from './stores/identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './stores/identity-store.ts';
 import { hasForgottenPromises, openPromiseStore, type PromiseStore } from './stores/promise-store.ts';
 import { RecordStore } from './stores/record-store.ts';

@@ -33,6 +33,8 @@ export interface FollowCallsDependencies {
   readonly peers: { link(node: NodeId): Pick<PeerLink, 'call'> };
   readonly records: Pick<RecordStore, 'keysIn'>;
   readonly shown: ShowRecord;
+  /** Returns true if this node started with an empty store and can't serve the key yet. */
+  readonly isSyncing: (recordKey: Uint8Array) => boolean;
 }
 
 const waitMsMax = 10_000;
@@ -76,6 +78,7 @@ export async function askReplica(
     if (error === ReplicaError_Kind.KIND_SYNCING) return { kind: 'syncing' };
     return { kind: error === ReplicaError_Kind.KIND_INVALID ? 'unable' : 'unanswered' };
   }
+  if (deps.isSyncing(call.from)) return { kind: 'syncing' };
   try {
     return { kind: 'answer', value: await serveFollower(deps, call) };
   } catch (error) {

@@ -5,7 +5,7 @@ import { pathToFileURL } from 'node:url';
 import { expect, test } from 'vitest';
 import { canonicalConfiguration } from '../../src/config/config.ts';
 import { parseConfig } from '../../src/config/parse-config.ts';
-import { closedEpochsFormat, newestFormat } from '../../src/storage/stores/identity-format.ts';
+import { closedEpochsFormat, newestFormat } from '../../src/core/format-numbers.ts';
 import { checkoutOfRelease, releaseCommits, releases } from '../../tools/releases.ts';
 import { planOf } from './plan/generate-plan.ts';
 import type { FaultPlan, SeedPlan } from './plan/seed-plan.ts';

@@ -11,7 +11,7 @@
  */
 
 import { type ClusterMap, hasRegions } from '../cluster-map/cluster-map.ts';
-import { regionsFormat } from '../cluster-map/map-format.ts';
+import { firstFormat, regionsFormat } from '../format-numbers.ts';
 
 export interface StorageFormats {
   /** The newest format that the member's release can read. */
@@ -19,9 +19,6 @@ export interface StorageFormats {
   /** The format of the member's store. The store contains no records in a newer format. */
   readonly holds: number;
 }
-
-/** The format that every release can read. */
-export const firstFormat = 1;
 
 /**
  * Returns the format that a cluster may write without negotiating it. `isLayoutAccepted` is false while other members still have to

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { firstFormat, targetFormat } from './storage-format.ts';
+import { firstFormat } from '../format-numbers.ts';
+import { targetFormat } from './storage-format.ts';
 
 test.each<[string, number, number[], (number | undefined)[], number]>([
   ['a cluster that needs no new format can still downgrade', 1, [], [8, 8], firstFormat],

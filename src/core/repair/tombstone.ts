@@ -73,7 +73,7 @@ function laterDeath(death: Death, other: Death): Death {
 export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
   const reader = new ByteReader(bytes);
   const format = reader.u8();
-  if (format < 1 || format > newestFormat) return undefined;
+  if (format < 1 || format > recordFormatMax) return undefined;
   // A vector clock with compacted entries can't be skipped, because parsing the versions requires the decoded clock.
   const clock = format % 2 === 0 ? readClosedClock(reader) : undefined;
   for (let left = clock === undefined ? reader.varint() : 0; left > 0; left--) {
@@ -105,7 +105,7 @@ export function deathOfEncoded(bytes: Uint8Array): Death | undefined {
 
 /** These constants match the frozen format in record-codec.ts. */
 const formatsWithoutState = 2;
-const newestFormat = 4;
+const recordFormatMax = 4;
 const flagDeletion = 1;
 const flagRequestId = 2;
 const flagExpiry = 4;

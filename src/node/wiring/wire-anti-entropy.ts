@@ -50,8 +50,7 @@ export function wireAntiEntropy(
     ownersOf: (ownerClass) =>
       layout
         .heldPartitions(ownerClass, layout.self.id)
-        .map((partition) => layout.ownersOf(ownerClass, partition).coordinatingReplicas)
-        .filter((owners) => owners.includes(layout.self.id)),
+        .map((partition) => layout.ownersOf(ownerClass, partition).coordinatingReplicas),
     storeOf: (node) => peers.link(node).peer?.replicaId,
   });
   const local = { records, trees, closing, tombstones: gc.policy, history: historyOf(layout, replica) };

@@ -1,6 +1,7 @@
 /** Sets up this node's peer connections and storage format negotiation. */
 
 import type { Config } from '../../config/config.ts';
+import { newestFormat } from '../../core/format-numbers.ts';
 import { nodeId } from '../../core/identity.ts';
 import { foundingFormatOf } from '../../core/membership/storage-format.ts';
 import { approversOf } from '../../core/membership/store-validity.ts';
@@ -14,8 +15,6 @@ import { GrpcNetwork } from '../../peer-link/grpc-network.ts';
 import { linkLimits } from '../../peer-link/link-limits.ts';
 import { routedSockets } from '../../peer-link/peer-sockets.ts';
 import { wanTrafficOf } from '../../peer-link/wan-traffic.ts';
-
-import { newestFormat } from '../../storage/stores/identity-format.ts';
 import type { Foundation } from '../foundation.ts';
 import { followMissedMap, type LearnFrom } from '../missed-map.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
@@ -75,8 +74,6 @@ export function wirePeers(
     },
     config,
   );
-  const needsWitnesses = identity.layoutWitnesses.length > 0;
-  const foundingFormat = (): number => foundingFormatOf(layout.map, !needsWitnesses || peers.hasJoined);
   const formats = new FormatAgreement(
     {
       log,
@@ -86,11 +83,10 @@ export function wirePeers(
       gossip: peers.gossip,
       closing,
       onDemand: [dataTypes, groups],
-      foundingFormat,
+      foundingFormat: (isLayoutAccepted) => foundingFormatOf(layout.map, isLayoutAccepted),
     },
     { generation, forcedFormat: options.newestFormat },
   );
   formats.start();
-  if (needsWitnesses) void peers.joined.then(() => formats.adoptFoundingFormat());
   return peers;
 }

@@ -1,4 +1,4 @@
-/** Builds the lag, the sync of an empty store and the failover barrier. They are idle in a cluster without regions. */
+/** Builds the services that track replication lag, sync an empty store and run the failover barrier. Only regions use them. */
 
 import type { Config } from '../../config/config.ts';
 import type { Peers } from '../../membership/peers.ts';
@@ -43,15 +43,15 @@ export function wireRegionExchanges(
   { store, proofs, emptyStore }: RegionState & { readonly store: DataStore },
   peers: Peers,
 ): RegionExchanges & { readonly backlog: HintBacklog } {
-  const { regionOf } = layout;
   const backlog = new HintBacklog({
     clock: env.clock,
     hints: store.hints,
-    regionOf,
+    self: layout.self.id,
+    regionOf: layout.regionOf,
     isUp: (node) => peers.isUp(node),
   });
   peers.liveness.onChange(({ node, to }) => {
-    if (to === 'up' && regionOf(node) !== layout.region) backlog.cameUp(node);
+    if (to === 'up') backlog.cameUp(node);
   });
   return {
     backlog,

@@ -3,24 +3,24 @@
 import type { Config } from '../../config/config.ts';
 import { HybridClock } from '../../core/causality/clocks.ts';
 import { RequestMemory } from '../../core/causality/request-memory.ts';
+import { dataTypesFormat, groupsFormat } from '../../core/format-numbers.ts';
 import { crc32 } from '../../env/crc32.ts';
 import { nameOf } from '../../env/key-name.ts';
 import { FormatOnDemand } from '../../membership/format-on-demand.ts';
 import { LateWrites } from '../../reconfiguration/rebalance/late-writes.ts';
 import { ReplicaTrees } from '../../repair/anti-entropy/replica-trees.ts';
-import type { EpochClosing } from '../../repair/epoch-closing.ts';
+import { EpochClosing, longClock } from '../../repair/epoch-closing.ts';
 import { LinearizableRecords } from '../../replica/linearizable-records.ts';
-import type { RecordChanges } from '../../replica/pending-records.ts';
 import { PlacedRecords } from '../../replica/placed-records.ts';
-import { RecordCache, type RecordPlace } from '../../replica/record-cache.ts';
+import { RecordCache } from '../../replica/record-cache.ts';
 import { type Identity, Replica } from '../../replica/replica.ts';
 import { StoredBytes } from '../../replica/stored-bytes.ts';
 import type { DataStore } from '../../storage/data-store.ts';
-import { dataTypesFormat, groupsFormat } from '../../storage/stores/identity-format.ts';
+import { logFailure } from '../../storage/log-failure.ts';
 import type { Foundation } from '../foundation.ts';
 import type { NodeOverrides } from '../node-overrides.ts';
 import { identityOf } from '../open-store.ts';
-import { closeWhenRead, wireEpochClosing } from './wire-epoch-closing.ts';
+import { RecordEvents, type RecordTrackers } from '../record-events.ts';
 import { type RegionState, wireRegionState } from './wire-regions.ts';
 import { type TombstoneTracking, trackTombstones } from './wire-tombstones.ts';
 
@@ -43,8 +43,7 @@ export interface ReplicaParts extends RegionState {
   readonly dataTypes: FormatOnDemand;
   /** The storage format that key groups need. */
   readonly groups: FormatOnDemand;
-  /** The hook for watches. `watched` is called for each new version, and is left unset when unused so that writes stay cheap. */
-  readonly followers: { watched: ((place: RecordPlace) => void) | undefined };
+  readonly events: RecordEvents;
 }
 
 /** Loads the stored trees and tombstones. Rejects with EngineError. */
@@ -61,27 +60,18 @@ export async function wireReplica(
   const identity = identityOf(store, env);
   const missesCache = (): boolean => env.rarePath('record-cache-misses');
   const recordCache = new RecordCache(config.storage.recordCacheBytes, missesCache);
-  const followers: ReplicaParts['followers'] = { watched: undefined };
-  // These callbacks may refer to parts that are created below, because nothing is written until all the parts exist.
-  const changes: RecordChanges = {
-    changed(place, before, after, sync) {
-      gc.policy.changed(place, before, after);
-      if (before === 'damaged') gc.lostRecords.replaced(place);
-      trees.changed(place, before, after, sync);
-      lateWrites.changed(place);
-      storedBytes.changed(place, before, after);
-      // Watchers aren't notified of garbage collection or of writes that leave the record unchanged.
-      if (after !== undefined && after !== before) followers.watched?.(place);
-    },
-    isWalked: (partition) => trees.isWalked(partition),
-  };
-  const closing = wireEpochClosing(foundation, store, config, overrides);
+  // Nothing is written until the trackers below exist.
+  const events = new RecordEvents(() => trackers);
+  const closing = new EpochClosing(
+    { layout, identity: store.identity, hints: store.hints },
+    overrides.epochClosing ?? { graceMs: config.tombstones.graceMs, longClock },
+  );
   const formats = onDemandFormats(foundation, store);
   const storedBytes = new StoredBytes({ env, log, layout, records: store.records, throttle });
   const replica = new Replica(
     {
       records: store.records,
-      changes,
+      changes: events,
       cache: recordCache,
       identity,
       clock,
@@ -109,7 +99,7 @@ export async function wireReplica(
       changesIn: (partition) => replica.changesIn(partition),
       throttle,
       isAged: (recordKey, record) => gc.policy.isAged(recordKey, record),
-      onRead: closeWhenRead(foundation, { closing, replica, records: () => records }),
+      onRead: (recordKey, record) => events.reread(recordKey, record),
       onRepaired: (partition) =>
         log.warn({ partition }, 'Merkle tree did not match the data on disk; rebuilt the tree'),
       // Log at debug level, because shutdown can also cause these errors and the store reports its own failures.
@@ -118,22 +108,18 @@ export async function wireReplica(
     { partitions: layout.partitions, rebuildEveryMs: config.antiEntropy.rebuildIntervalMs },
   );
   const lateWrites = new LateWrites({ layout, exchanges: gc.exchanges });
+  const onCompactionError = logFailure(log, 'vector clock compaction');
+  const tracking = { trees, lateWrites, closing, storedBytes, recordCache };
+  const trackers: RecordTrackers = {
+    ...tracking,
+    tombstones: gc.policy,
+    lostRecords: gc.lostRecords,
+    compactClock: (recordKey) => void replica.closeEpochs(records.place(recordKey)).catch(onCompactionError),
+  };
   // The trees must load their saved state before the first write.
   await trees.open();
-  layout.onChange((map, before) => {
-    gc.layoutChanged(map, before);
-    trees.layoutChanged();
-    lateWrites.layoutChanged(map, before);
-    closing.resetHistory();
-    storedBytes.layoutChanged();
-  });
-  store.records.onCorrupt((recordKey) => {
-    // Evict the cached copy of the record. The Merkle tree treats a corrupt record as missing, so the cache must not serve it
-    // either.
-    recordCache.delete(nameOf(recordKey));
-    trees.damaged(recordKey);
-    closing.resetHistory();
-  });
+  layout.onChange((map, before) => events.layoutChanged(map, before));
+  store.records.onCorrupt((recordKey) => events.foundCorrupt(recordKey));
   store.requests.onCleanupError((error) => log.warn({ error }, 'failed to delete old request IDs'));
   const acceptor = new LinearizableRecords({
     pending: replica.pending,
@@ -153,7 +139,6 @@ export async function wireReplica(
     isCollectable: (place, record) => gc.policy.isCollectable(place, record),
     isHintOutdated: gc.isHintOutdated,
   });
-  const tracking = { trees, gc, lateWrites, closing, storedBytes, followers };
   const regions = wireRegionState(foundation, store, config);
   return {
     store,
@@ -162,7 +147,8 @@ export async function wireReplica(
     replica,
     acceptor,
     records,
-    recordCache,
+    gc,
+    events,
     ...tracking,
     ...formats,
     ...regions,

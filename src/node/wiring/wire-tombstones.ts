@@ -14,7 +14,7 @@ import type { DataStore } from '../../storage/data-store.ts';
 import { logFailure } from '../../storage/log-failure.ts';
 import type { Foundation } from '../foundation.ts';
 
-export interface TombstoneTracking extends Pick<TombstonePolicy, 'isHintOutdated' | 'layoutChanged'> {
+export interface TombstoneTracking extends Pick<TombstonePolicy, 'isHintOutdated'> {
   readonly exchanges: ExchangeLog;
   readonly policy: TombstonePolicy;
   readonly lostRecords: LostRecords<PlacedKey>;
@@ -45,7 +45,6 @@ export async function trackTombstones(
     policy,
     lostRecords: new LostRecords<PlacedKey>(deps, graceMs),
     isHintOutdated: (...hint) => policy.isHintOutdated(...hint),
-    layoutChanged: (map, before) => policy.layoutChanged(map, before),
   };
 }
 

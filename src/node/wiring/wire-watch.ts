@@ -26,7 +26,7 @@ export interface FollowedRecords {
 
 export function wireChangeFeed(
   { env, layout }: Foundation,
-  { replica, records, clock, followers, store }: ReplicaParts,
+  { replica, records, clock, events, store }: ReplicaParts,
   { watch }: Config,
 ): FollowedRecords {
   const feed: ChangeFeed = new ChangeFeed(
@@ -38,7 +38,7 @@ export function wireChangeFeed(
       written: () => store.written(),
       nextName: () => clock.tick(0),
       onKept: (isKept) => {
-        followers.watched = isKept ? (place) => feed.changed(place) : undefined;
+        events.watcher = isKept ? (place) => feed.changed(place) : undefined;
       },
     },
     watch,
@@ -72,13 +72,11 @@ export function wireWatches(
   });
   const shares = new FollowedShares(shared.self, shared.layout);
   const shown = showRecords(layout, replica.records);
-  const follow = { ...shared, peers, settled, shares, shown, records: replica.store.records };
+  const isSyncing = replica.emptyStore.rejectsKey;
+  const follow = { ...shared, peers, settled, shares, shown, isSyncing, records: replica.store.records };
   const watch: WatchDependencies = {
     ...shared,
-    ask: (node, query) =>
-      node === shared.self && replica.emptyStore.rejectsKey(query.from)
-        ? Promise.resolve({ kind: 'syncing' })
-        : askReplica(follow, node, query),
+    ask: (node, query) => askReplica(follow, node, query),
     onGap: () => metrics.watchGaps.add(),
   };
   const watchTokens = new StreamTokens(watchTokenForm, new TextEncoder().encode(cluster.id), digest64, crc32);

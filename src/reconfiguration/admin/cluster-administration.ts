@@ -14,10 +14,11 @@ import {
 import { type ChangeRequest, planChange, startPlan } from '../../core/cluster-map/change-plan.ts';
 import { abortChange, type MapDraft, nextStepOf } from '../../core/cluster-map/change-steps.ts';
 import { type ClusterMap, type MapMember, membersOf } from '../../core/cluster-map/cluster-map.ts';
-import { formatOfMap, regionsFormat } from '../../core/cluster-map/map-format.ts';
+import { formatOfMap } from '../../core/cluster-map/map-format.ts';
 import { clusterRecoveryAdvice } from '../../core/cluster-map/recovery-advice.ts';
 import { plannedLosses, regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
 import { quorumOf } from '../../core/coordinator/consistency-level.ts';
+import { clusterMapFormat, regionsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { revisionFloor } from '../../core/linearizable/revision-floor.ts';
@@ -65,7 +66,7 @@ const attemptsMax = 5;
 
 /** What a member lacks if it can't read a storage format. */
 const featureNames: ReadonlyMap<number, string> = new Map([
-  [2, 'cluster maps'],
+  [clusterMapFormat, 'cluster maps'],
   [regionsFormat, 'regions'],
 ]);
 

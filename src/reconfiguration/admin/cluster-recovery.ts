@@ -6,6 +6,7 @@ import { copiesLeft } from '../../core/cluster-map/copies-left.ts';
 import { electorateOf } from '../../core/cluster-map/paxos/voters.ts';
 import { recoveredMap } from '../../core/cluster-map/recovered-map.ts';
 import { regionsGivenUp } from '../../core/cluster-map/region-loss.ts';
+import { closedEpochsFormat } from '../../core/format-numbers.ts';
 import type { NodeId } from '../../core/identity.ts';
 import { regionsOf } from '../../core/layout/regions.ts';
 import type { Hello } from '../../gen/kindred/peer/v1/peer.ts';
@@ -31,9 +32,6 @@ export interface RecoveryDependencies {
   /** Returns the replica ID of a member's last known store, even if the member is down. */
   readonly lastStoreOf: (node: NodeId) => number | undefined;
 }
-
-/** The storage format that introduced recovery. Only releases that support it can vote on a recovery. */
-const knownSinceFormat = 4;
 
 export async function recoverCluster(
   deps: RecoveryDependencies,
@@ -184,7 +182,8 @@ function survivorsProblem(
     const handshake = handshakeOf(id);
     if (handshake === undefined)
       return rejected('state', `${id} is unreachable; start it, or add it to --lost`);
-    if (newestFormatOf(handshake) < knownSinceFormat) {
+    // Recovery was introduced together with this format, so a release that can't read the format can't vote.
+    if (newestFormatOf(handshake) < closedEpochsFormat) {
       const { softwareVersion } = handshake;
       return rejected(
         'state',

@@ -4,10 +4,11 @@ import { nodeId } from '../../core/identity.ts';
 import { HintBacklog } from './hint-backlog.ts';
 
 /** Returns whether exchanges with `u2` wait, after each second in which the number of hints for `u1` changed as given. */
-function waits(counts: readonly number[]): readonly boolean[] {
+function waits(counts: readonly number[], self = 'e1'): readonly boolean[] {
   const env = new FakeEnv();
   const totals = { count: 1_000, bytes: 0 };
   const backlog = new HintBacklog({
+    self: nodeId(self),
     clock: env.clock,
     hints: { targets: () => new Map([[nodeId('u1'), totals]]) },
     regionOf: (node) => node[0],
@@ -25,6 +26,10 @@ function waits(counts: readonly number[]): readonly boolean[] {
 
 test('exchanges wait until the backlog is gone, and not for later hints', () => {
   expect(waits([900, 700, 500, 300, 0, 50])).toEqual([true, true, true, true, false, false]);
+});
+
+test('exchanges within a region never wait', () => {
+  expect(waits([900], 'u3')).toEqual([false]);
 });
 
 test('exchanges resume if the backlog stops shrinking', () => {

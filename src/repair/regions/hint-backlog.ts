@@ -10,6 +10,7 @@ import type { Clock } from '../../env/env.ts';
 import type { HintStore } from '../../storage/stores/hint-store.ts';
 
 export interface HintBacklogDependencies {
+  readonly self: NodeId;
   readonly clock: Clock;
   readonly hints: Pick<HintStore, 'targets'>;
   readonly regionOf: (node: string) => string | undefined;
@@ -28,10 +29,11 @@ export class HintBacklog {
     this.#deps = dependencies;
   }
 
+  /** Starts the wait if the node is in another region. */
   cameUp(node: string): void {
-    const { clock, regionOf } = this.#deps;
+    const { self, clock, regionOf } = this.#deps;
     const region = regionOf(node);
-    if (region !== undefined)
+    if (region !== undefined && region !== regionOf(self))
       this.#lows.set(region, { count: this.#count(region, () => true), atMs: clock.monotonicMs() });
   }
 

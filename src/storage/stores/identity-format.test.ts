@@ -2,17 +2,12 @@
 
 import { crc32 } from 'node:zlib';
 import { beforeEach, expect, test } from 'vitest';
+import { groupsFormat, newestFormat, valueFilesFormat } from '../../core/format-numbers.ts';
 import { nodeId } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import type { StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
-import {
-  groupsFormat,
-  type IdentityOptions,
-  newestFormat,
-  put,
-  valueFilesFormat,
-} from './identity-format.ts';
+import { type IdentityOptions, put } from './identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './identity-store.ts';
 
 let engine: StorageEngine;

@@ -4,37 +4,13 @@
  */
 
 import { equalBytes } from '../../core/bytes.ts';
+import { newestFormat, valueFilesFormat } from '../../core/format-numbers.ts';
 import { type NodeId, storeOf } from '../../core/identity.ts';
 import type { LayoutDecision } from '../../core/layout/written-layout.ts';
 import type { EngineOperation, KeyRange, StorageEngine } from '../engine.ts';
 import { number64, readNumber64 } from '../number64.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import type { StoredEpochs } from './epoch-lease.ts';
-
-/**
- * The newest inter-node data format that this release reads. `core/membership/storage-format.ts` decides when a cluster starts
- * writing a new format.
- */
-export const newestFormat = 10;
-
-/** The format that adds compacted epochs (core/causality/closed-epochs.ts). */
-export const closedEpochsFormat = 4;
-
-/** The format that adds CRDT values (core/crdt). */
-export const dataTypesFormat = 5;
-
-/** The format that adds linearizable keys. A store adopts it with the first cluster map that has a linearizable bucket. */
-export const linearizableFormat = 6;
-
-/** The format that adds key groups (core/layout/record-key.ts). */
-export const groupsFormat = 8;
-
-/**
- * The format that adds value files (value-files/large-value-engine.ts). A store adopts this format when it writes its first large
- * value. Value files are purely local, so the node doesn't report this format to peers. It reports the format stored in its
- * `shared-format` entry instead, so the members never agree on this number.
- */
-export const valueFilesFormat = 9;
 
 /** The reason that a data directory can't be served. */
 export type IdentityErrorCode =

@@ -2,12 +2,13 @@ import { crc32 } from 'node:zlib';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
 import { FakeEnv } from '../../../test/support/fakes/fake-env.ts';
+import { newestFormat } from '../../core/format-numbers.ts';
 import { nextReplicaId, nodeId, partitionId, storeOf } from '../../core/identity.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { EngineError, type StorageEngine } from '../engine.ts';
 import { openMemoryEngine } from '../engines/memory.ts';
 import { sealValue } from '../value-envelope.ts';
-import { IdentityError, type IdentityOptions, newestFormat } from './identity-format.ts';
+import { IdentityError, type IdentityOptions } from './identity-format.ts';
 import { type IdentityStore, openIdentityStore } from './identity-store.ts';
 import { RecordStore } from './record-store.ts';
 

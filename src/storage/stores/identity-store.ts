@@ -6,8 +6,8 @@
  * A corrupt or missing value is fatal. Writing a new identity over old data would make the replica issue the same dots again.
  */
 
+import { firstFormat, linearizableFormat, valueFilesFormat } from '../../core/format-numbers.ts';
 import type { NodeId, ReplicaId } from '../../core/identity.ts';
-import { firstFormat } from '../../core/membership/storage-format.ts';
 import { RunningTime } from '../../core/running-time.ts';
 import type { Env } from '../../env/env.ts';
 import type { EngineError, EngineOperation } from '../engine.ts';
@@ -21,13 +21,11 @@ import {
   IdentityError,
   type IdentityName,
   type IdentityOptions,
-  linearizableFormat,
   put,
   putEpochs,
   putText,
   readIdentity,
   type StoredIdentity,
-  valueFilesFormat,
 } from './identity-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { ControlledEngine } from '../../../test/support/fakes/controlled-engine.ts';
+import { linearizableFormat } from '../../core/format-numbers.ts';
 import { nodeId, partitionId } from '../../core/identity.ts';
 import { stableOwnerClass } from '../../core/layout/owner-class.ts';
 import { systemEnv } from '../../env/system-env.ts';
 import { type DataStore, openDataStore } from '../data-store.ts';
-import { linearizableFormat } from './identity-format.ts';
 
 /** Keeps its contents after closing, so that tests can inspect them. */
 class KeptEngine extends ControlledEngine {

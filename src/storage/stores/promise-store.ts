@@ -6,6 +6,7 @@
  */
 
 import type { KeyPartition } from '../../core/cluster-map/voting-stores.ts';
+import { linearizableFormat } from '../../core/format-numbers.ts';
 import { type PartitionId, partitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { PartitionTable } from '../../core/layout/partition-table.ts';
@@ -14,7 +15,6 @@ import { decodePromise, encodePromise } from '../../core/linearizable/partition-
 import type { StorageEngine } from '../engine.ts';
 import { type Crc32, openValue, sealValue } from '../value-envelope.ts';
 import { classBytes, readClass } from './class-bytes.ts';
-import { linearizableFormat } from './identity-format.ts';
 import type { StoreDependencies } from './store-dependencies.ts';
 
 interface Held {

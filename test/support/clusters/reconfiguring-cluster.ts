@@ -4,6 +4,7 @@ import { crc32 } from 'node:zlib';
 import { ClusterLayout } from '../../../src/config/cluster-layout.ts';
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import { type MapMember, membersOf } from '../../../src/core/cluster-map/cluster-map.ts';
+import { newestFormat } from '../../../src/core/format-numbers.ts';
 import { type NodeId, nodeId } from '../../../src/core/identity.ts';
 import { loadHash64 } from '../../../src/env/xxhash.ts';
 import { Hello } from '../../../src/gen/kindred/peer/v1/peer.ts';
@@ -13,7 +14,6 @@ import type { CallBody, ReplyBody } from '../../../src/peer-link/peer-calls.ts';
 import type { PeerCallHandler } from '../../../src/peer-link/served-calls.ts';
 import { Reconfiguration } from '../../../src/reconfiguration/reconfiguration.ts';
 import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
-import { newestFormat } from '../../../src/storage/stores/identity-format.ts';
 import { type IdentityStore, openIdentityStore } from '../../../src/storage/stores/identity-store.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 

@@ -1,0 +1,33 @@
+/**
+ * Every storage format, in order. Each format adds something that earlier releases would misread, so those releases refuse to open a
+ * store that has adopted it. The numbers are written to disk and sent to peers, and must never change.
+ *
+ * A store adopts a format in one of three ways:
+ * - With a map: the store saves a cluster map that needs the format (cluster-map/map-format.ts).
+ * - Negotiated: the members agree on the format when one of them first needs it (membership/storage-format.ts).
+ * - Local: the store adopts the format alone, and doesn't report it to peers (`IdentityStore.adoptLocalFormat`).
+ */
+
+/** Every release reads this format. */
+export const firstFormat = 1;
+/** With a map. Adds stored cluster maps. */
+export const clusterMapFormat = 2;
+/** With a map. Adds deleted buckets, and buckets whose replication factor has changed. */
+export const changedBucketsFormat = 3;
+/** Negotiated. Adds compacted vector clocks (causality/closed-epochs.ts). */
+export const closedEpochsFormat = 4;
+/** Negotiated. Adds CRDT values. */
+export const dataTypesFormat = 5;
+/** With a map. Adds the records and promises of linearizable keys. */
+export const linearizableFormat = 6;
+/** With a map. Adds access policies, which earlier releases would not enforce. */
+export const accessFormat = 7;
+/** Negotiated. Adds key groups (layout/record-key.ts). */
+export const groupsFormat = 8;
+/** Local. Adds value files. A store adopts this format when it writes its first large value. */
+export const valueFilesFormat = 9;
+/** With a map. Adds regions. Earlier releases would ignore them, and would place keys on other replicas. */
+export const regionsFormat = 10;
+
+/** The newest format that this release reads. */
+export const newestFormat: number = regionsFormat;

@@ -1,0 +1,80 @@
+/** Decides which parts of a node learn that a record has changed or is corrupt, and in what order. */
+
+import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
+import type { PartitionId } from '../core/identity.ts';
+import { nameOf } from '../env/key-name.ts';
+import type { LateWrites } from '../reconfiguration/rebalance/late-writes.ts';
+import type { ReplicaTrees } from '../repair/anti-entropy/replica-trees.ts';
+import type { EpochClosing } from '../repair/epoch-closing.ts';
+import type { TombstonePolicy } from '../repair/tombstones/tombstone-policy.ts';
+import type { RecordChanges } from '../replica/pending-records.ts';
+import type { RecordCache, RecordPlace } from '../replica/record-cache.ts';
+import type { StoredBytes } from '../replica/stored-bytes.ts';
+
+/** The parts whose state is derived from the stored records. */
+export interface RecordTrackers {
+  readonly tombstones: Pick<TombstonePolicy, 'changed' | 'layoutChanged'>;
+  readonly lostRecords: { replaced(place: RecordPlace): void };
+  readonly trees: Pick<ReplicaTrees, 'changed' | 'layoutChanged' | 'damaged' | 'isWalked'>;
+  readonly lateWrites: Pick<LateWrites, 'changed' | 'layoutChanged'>;
+  readonly storedBytes: Pick<StoredBytes, 'changed' | 'layoutChanged'>;
+  readonly recordCache: Pick<RecordCache, 'delete'>;
+  readonly closing: Pick<EpochClosing, 'resetHistory' | 'shouldClose'>;
+  /** Rewrites a record with a compacted vector clock, in the background. */
+  readonly compactClock: (recordKey: Uint8Array) => void;
+}
+
+export class RecordEvents implements RecordChanges {
+  /** Receives each new version. The change feed sets this only while it keeps a log, so that other writes stay cheap. */
+  watcher: ((place: RecordPlace) => void) | undefined;
+  readonly #trackers: () => RecordTrackers;
+
+  /** `trackers` is a function because the trackers depend on the replica, which depends on this object. */
+  constructor(trackers: () => RecordTrackers) {
+    this.#trackers = trackers;
+  }
+
+  changed(
+    place: RecordPlace,
+    before: Uint8Array | 'damaged' | undefined,
+    after: Uint8Array | undefined,
+    sync: boolean,
+  ): void {
+    const { tombstones, lostRecords, trees, lateWrites, storedBytes } = this.#trackers();
+    tombstones.changed(place, before, after);
+    if (before === 'damaged') lostRecords.replaced(place);
+    trees.changed(place, before, after, sync);
+    lateWrites.changed(place);
+    storedBytes.changed(place, before, after);
+    // Watches don't report garbage collection, or writes that leave the record unchanged.
+    if (after !== undefined && after !== before) this.watcher?.(place);
+  }
+
+  isWalked(partition: PartitionId): boolean {
+    return this.#trackers().trees.isWalked(partition);
+  }
+
+  /** Handles a record that a tree rebuild has read. This is the only chance to compact a key that is never written again. */
+  reread(recordKey: Uint8Array, record: Uint8Array): void {
+    const { closing, compactClock } = this.#trackers();
+    if (closing.shouldClose(recordKey, record)) compactClock(recordKey);
+  }
+
+  foundCorrupt(recordKey: Uint8Array): void {
+    const { recordCache, trees, closing } = this.#trackers();
+    // The Merkle tree treats a corrupt record as missing, so the cache must not serve it either.
+    recordCache.delete(nameOf(recordKey));
+    trees.damaged(recordKey);
+    closing.resetHistory();
+  }
+
+  /** Call this synchronously with each change of the cluster map. */
+  layoutChanged(map: ClusterMap, before: ClusterMap): void {
+    const { tombstones, trees, lateWrites, closing, storedBytes } = this.#trackers();
+    tombstones.layoutChanged(map, before);
+    trees.layoutChanged();
+    lateWrites.layoutChanged(map, before);
+    closing.resetHistory();
+    storedBytes.layoutChanged();
+  }
+}
