@@ -27,10 +27,10 @@ const writeOutcomes: Readonly<Record<number, string>> = {
 export function startCallSpan(
   tracer: Tracer | undefined,
   method: string,
-  carrier: TraceCarrier & Pick<IncomingCall, 'protocol'>,
+  carrier: TraceCarrier & Pick<IncomingCall, 'protocol' | 'tracer'>,
   arrivedMs: number,
 ): Span | undefined {
-  const span = tracer?.request(method, carrier, arrivedMs);
+  const span = tracer && (carrier.tracer ?? tracer).request(method, carrier, arrivedMs);
   span?.set({ 'rpc.system.name': carrier.protocol ?? 'grpc', 'rpc.method': method });
   return span;
 }

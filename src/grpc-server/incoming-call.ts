@@ -3,6 +3,7 @@
 import type { ServerHttp2Stream } from 'node:http2';
 import type { StatusObject, status } from '@grpc/grpc-js';
 import type { CallerRights } from '../core/access/caller-rights.ts';
+import type { TraceCarrier, Tracer } from '../observe/tracing/span.ts';
 
 /** The credentials in a call's headers. Calls with the same headers on one connection may share this object. */
 export interface PresentedCredentials {
@@ -21,6 +22,8 @@ export interface IncomingCall {
   readonly tracestate: string | undefined;
   /** Set if the call arrived through the HTTP API. */
   readonly protocol?: 'http';
+  /** Replaces the node's tracer if the call is part of an HTTP request, whose span has already started. */
+  readonly tracer?: Pick<Tracer, 'request'> | undefined;
   /** Returns the size of the request headers, excluding protocol headers. */
   headerBytes(): number;
   /** Returns true if the client's gRPC library marked this call as an automatic retry. */
@@ -76,6 +79,7 @@ export interface UnreadRequest {
   /** The code and message that grpc-js reports for this error. */
   readonly code: status;
   readonly details: string;
+  readonly carrier: TraceCarrier;
 }
 
 export type RejectUnread = (request: UnreadRequest) => StatusObject;

@@ -11,6 +11,7 @@ import { ConnectionSlots } from '../env/connection-slots.ts';
 import type { ServeStream } from '../http2/server-connection.ts';
 import type { Gate } from '../tls/gate.ts';
 import { CallAuthenticator } from './call-authenticator.ts';
+import { failCallSpan, startCallSpan } from './call-span.ts';
 import { failureBlock } from './failure-block.ts';
 import { type HandlerDependencies, type HandlerParts, handlerParts } from './handlers/handler-parts.ts';
 import { unaryCalls } from './handlers/unary-call.ts';
@@ -112,7 +113,15 @@ export async function startServer(
   }
   const routes: CallRoutes = {
     unary,
-    rejectUnread: (request) => parts.failures.rejectUnread(byPath.get(request.path)?.method, request),
+    rejectUnread(request) {
+      const method = byPath.get(request.path)?.method;
+      const rejection = parts.failures.rejectUnread(method, request);
+      if (method?.alwaysOn !== true) {
+        const name = method?.fullName ?? '_OTHER';
+        failCallSpan(startCallSpan(parts.tracer, name, request.carrier, env.clock.monotonicMs()), rejection);
+      }
+      return rejection;
+    },
   };
   const endStreamsOf = (connection: object): void => parts.rules.endStreamsOf(connection);
   const own = new OwnConnections({ env, uploads: admission.uploads, endStreamsOf }, options);

@@ -225,6 +225,6 @@ class UnaryCall extends PlainCall implements IncomingUnaryCall, StreamReceiver, 
   protected reject(code: status, details: string): void {
     if (this.#responded || this.cancelled) return;
     const { path, isRetry, rejectUnread } = this.#plan;
-    this.fail(rejectUnread({ path, isRetry, followsOthers: false, code, details }));
+    this.fail(rejectUnread({ path, isRetry, followsOthers: false, code, details, carrier: this }));
   }
 }

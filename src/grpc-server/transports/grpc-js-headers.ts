@@ -46,6 +46,10 @@ export function completeStatus(
     followsOthers: hasReceivedRequest(stream),
     code,
     details: decoded(String(response['grpc-message'] ?? '')),
+    carrier: {
+      traceparent: request['traceparent']?.toString(),
+      tracestate: request['tracestate']?.toString(),
+    },
   });
   return {
     ...response,

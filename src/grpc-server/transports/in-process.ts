@@ -163,6 +163,10 @@ class InProcessCall implements IncomingCall {
     return 'http';
   }
 
+  get tracer(): IncomingCall['tracer'] {
+    return this.origin.tracer;
+  }
+
   get traceparent(): string | undefined {
     return this.origin.traceparent;
   }

@@ -10,10 +10,12 @@ export interface NodeHttpApi extends HttpApplication {
   flush(): Promise<void>;
 }
 
+type Parts = Pick<Foundation, 'env' | 'log' | 'admission' | 'security'> & Partial<Pick<Foundation, 'tracer'>>;
+
 /** Loads the HTTP API on demand, so that a node that doesn't serve it never loads its libraries. */
 export async function wireHttpApi(
   config: Config,
-  { env, log, admission, security }: Pick<Foundation, 'env' | 'log' | 'admission' | 'security'>,
+  { env, log, admission, security, tracer }: Parts,
   readiness: () => Readiness,
   connectionsMax: () => number = () => config.http.connectionsMax,
 ): Promise<NodeHttpApi> {
@@ -23,5 +25,6 @@ export async function wireHttpApi(
     ...hosts,
     ...(security?.certificates.current.bearer.names.dns ?? []),
   ];
-  return new HttpApi({ env, log, uploads: admission.uploads, readiness, ownNames, connectionsMax }, config);
+  const dependencies = { env, log, tracer, uploads: admission.uploads, readiness, ownNames, connectionsMax };
+  return new HttpApi(dependencies, config);
 }
