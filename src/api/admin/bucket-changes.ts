@@ -19,7 +19,7 @@ import { parseRegionCopies } from '../../core/layout/regions.ts';
 import { checkBucketName } from '../key-value/named-key.ts';
 
 type Settings = Readonly<Record<string, string>>;
-/** Settings as a configuration file has them. */
+/** Settings in the form that a configuration file uses. */
 type Written = Readonly<Record<string, unknown>>;
 
 /** Settings that cannot change after a bucket is created. */
@@ -53,7 +53,8 @@ export function newBucket(
 function inherited(map: ClusterMap, given: Written): Written {
   const { copies = {}, readLevel, writeLevel } = defaultBucketOf(map);
   const first = firstRegionOf(map);
-  // A program that doesn't know about regions must not send data to another region by setting the replication factor.
+  // If only the replication factor is set, keep all copies in the first region. A program that doesn't know
+  // about regions must not send data to another region by accident.
   if (!('copies' in given) && 'replication' in given) return { copies: { [first]: given['replication'] } };
   const own = 'copies' in given ? {} : { copies };
   if (given['conflict_policy'] === 'linearizable') {
@@ -61,7 +62,8 @@ function inherited(map: ClusterMap, given: Written): Written {
     const leadsInFirst = regions.length > 1 && regions.some(([region]) => region === first);
     return { ...own, ...(leadsInFirst && { leader_region: first }) };
   }
-  // Inherit only the operator's choice of what a quorum means across regions, never a weaker level.
+  // Inherit the default bucket's level only if it is LOCAL_QUORUM or EACH_QUORUM. These levels express how
+  // the operator wants quorums to work across regions. Weaker levels are never inherited.
   const levels = Object.entries({ read_level: readLevel, write_level: writeLevel });
   return { ...own, ...Object.fromEntries(levels.filter(([, level]) => level.endsWith('-quorum'))) };
 }
@@ -101,7 +103,7 @@ function settingsInRegions(
     const written = { ...(asWritten(settingsOf(base)) as Written), ...others, ...placement };
     return checkedInRegions(membersOf(map), written, sizeLimits);
   };
-  // As in `newSettings`, the other settings must be valid with both the old and the new copies.
+  // As in `newSettings`, the other settings must be valid with both the old and the new number of copies.
   const rest = namedIn(others, checked(bucket, {}));
   const target = targetOf(map).buckets.find(({ name }) => name === bucket.name) ?? bucket;
   const usual = defaultBucketOf(map).copies;
@@ -119,7 +121,10 @@ function settingsInRegions(
   };
 }
 
-/** Applies a new or reset replication factor. It never changes a bucket's regions, because the caller may not know about them. */
+/**
+ * Returns a bucket's copies after its replication factor is set or reset. The bucket's regions never change,
+ * because the caller may not know about them.
+ */
 function scaledCopies({ copies = {} }: Bucket, replication: unknown, usual: Bucket['copies']): Written {
   const regions = Object.keys(copies);
   if (replication !== undefined && regions.length > 1) return copies;
@@ -128,7 +133,7 @@ function scaledCopies({ copies = {} }: Bucket, replication: unknown, usual: Buck
   );
 }
 
-/** Returns the bucket's settings that `read` names. */
+/** Returns only those settings of the bucket whose names appear in `read`. */
 function namedIn(read: Written, bucket: Bucket): BucketSettings {
   const isNamed = (field: string): boolean => field.replace(/[A-Z]/g, '_$&').toLowerCase() in read;
   return Object.fromEntries(Object.entries(bucket).filter(([field]) => isNamed(field)));

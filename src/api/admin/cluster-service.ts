@@ -243,7 +243,8 @@ function changeMessage(map: ClusterMap, change: ObservedChange | undefined): Clu
 function configurationText({ clusterId, replication, partitions, present }: ClusterMap): string {
   // In a configuration file, no bucket's replication factor may exceed the cluster's.
   const most = Math.max(replication, ...present.buckets.map((bucket) => bucket.replication));
-  // With regions, every bucket has its own copies, and a default replication factor would only mislead.
+  // Omit the default replication factor in a cluster with regions. It would be misleading, because every
+  // bucket sets its own copies.
   const cluster = { id: clusterId, ...(!hasRegions({ present }) && { replication: most }), partitions };
   // The configuration file has no setting for `ringName`, so omit it. A replacement node gets its ring name from the cluster map.
   const members = present.members.map(({ ringName: _, ...member }) => member);

@@ -52,7 +52,10 @@ const deletePermission: Permission<StartDeleteRequest> = {
 /** The interval at which a watch polls for progress. */
 const watchMs = 200;
 
-/** A barrier covers only the writes before its own start, so a caller can't simply follow one that is already running. */
+/**
+ * The maximum number of concurrent barriers. Callers can't share a running barrier, because it covers only
+ * the writes that were acknowledged before it started.
+ */
 const barriersMax = 8;
 const barrierMsDefault = 600_000;
 const barrierMsMax = 86_400_000;
@@ -167,7 +170,10 @@ function startBarrier(
   return begun(started, () => `the maximum of ${barriersMax} barriers`);
 }
 
-/** Returns the operation that was started. Throws OperationError if another operation of the same kind is running. */
+/**
+ * Returns the operation that was started. Throws OperationError if too many operations of the same kind are
+ * running.
+ */
 function begun(started: Started, textOf: (scope: OperationScope) => string): OperationView {
   if (started.kind === 'started') return started.operation;
   const { id, scope } = started.running;

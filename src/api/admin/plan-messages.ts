@@ -14,7 +14,10 @@ import { ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import type { ChangePlan, ChangeSpec } from '../../reconfiguration/admin/administration.ts';
 import { levelMessage } from '../key-value/request-options.ts';
 
-/** Omits the fields about regions if they are empty, so that all releases compute the same plan ID. Throws OperationError. */
+/**
+ * Converts a request to a `ChangeSpec`. Empty region fields are omitted, so that all releases compute the
+ * same plan ID. Throws OperationError.
+ */
 export function changeSpecOf(request: PlanChangeRequest): ChangeSpec {
   const { add, remove, replace, weights, zones, lost, nameRegion, removeRegions, regionsLost, confirm } =
     request;
@@ -64,7 +67,10 @@ export function planMessage({
   };
 }
 
-/** Returns the buckets whose replicas differ between the arrangements. Naming a region changes none. */
+/**
+ * Returns the buckets whose replicas differ between the arrangements. Assigning a name to the cluster's first
+ * region doesn't count as a difference.
+ */
 export function bucketCopies(before: Arrangement, after: Arrangement): BucketCopies[] {
   const later = new Map(after.buckets.map((bucket) => [bucket.name, bucket]));
   return before.buckets.flatMap((was) => {

@@ -57,9 +57,10 @@ export interface KeyValueService {
   /** The dependencies that operations need, exposed for services that implement their own operations. */
   readonly node: ScanningNode;
   /**
-   * Runs a forwarded `kindred.v1.Operation` and returns a `kindred.v1.OperationResult`, which includes any failure. `placedBy` is
-   * the sender's map version. `leads` is set if the sender expects this node to be the leader for a linearizable key. Rejects only
-   * if the bytes can't be decoded or, when `leads` is set, with NotLeadingError.
+   * Runs a forwarded `kindred.v1.Operation` and returns a `kindred.v1.OperationResult`, which includes any
+   * failure. `placedBy` is the sender's map version. `leads` is set if the sender expects this node to be the
+   * leader for a linearizable key. In that case, the call may reject with NotLeadingError. The only other
+   * reason for a rejection is that the bytes can't be decoded.
    */
   readonly executeOperation: (
     operation: Uint8Array,

@@ -47,7 +47,10 @@ const messageOperationsMax = 1000;
 const messageBytesTarget = 512 * 1024;
 /** A stream starts no new operations while its unsent results exceed this size. */
 const unsentBytesMax = 8 * 1024 * 1024;
-/** A stream stops reading when its queue reaches this size. A client's automatic batching sends less on one stream. */
+/**
+ * A stream stops reading when its queue reaches this size. The automatic batching in the client libraries
+ * stays below this size on each stream.
+ */
 const waitingBytesMax = 1024 * 1024;
 /**
  * The maximum number of reads that a stream starts per tick. A byte limit alone wouldn't bound memory, because the size of a value
@@ -138,7 +141,9 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     this.#endIfDone();
   }
 
-  /** Starts as many operations as capacity allows. Reads the clock at most once, and only if the caller hasn't. */
+  /**
+   * Starts as many operations as capacity allows. If `knownMs` isn't given, the clock is read at most once.
+   */
   #advance(knownMs?: number): void {
     let nowMs = knownMs;
     // During shutdown, skip the capacity checks, because the waiting operations will only be rejected.
@@ -240,7 +245,10 @@ export class Pipeline implements DuplexListener<PipelineRequest> {
     });
   }
 
-  /** Waiting uses up the client's timeout, but not the server's default or maximum timeout, which only limit the work. */
+  /**
+   * Time spent in the queue counts toward the client's timeout. It doesn't count toward the server's default
+   * or maximum timeout, because those limit only the execution time.
+   */
   #circumstances(
     operation: Operation,
     arrivedMs: number,

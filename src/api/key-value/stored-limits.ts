@@ -12,8 +12,9 @@ export const storedLimits = {
 } as const;
 
 /**
- * The `Operation.id` with which a node forwards an export or import to a key's leader, so that the leader uses `storedLimits` too.
- * Other forwarded requests have the ID 0, and releases before 0.4.0 ignore the ID. The number must not change.
+ * The `Operation.id` that marks a forwarded request as part of an export or import. It tells the key's leader
+ * to use `storedLimits` too. Other forwarded requests have the ID 0, and releases before 0.4.0 ignore the ID.
+ * The number must not change.
  */
 export const transferId = 1;
 

@@ -1,6 +1,7 @@
 /**
- * The Get with which an export reads a linearizable key. If the key has removed once-set members, the leader appends a second
- * version that holds the key's encoded content. Leaders before release 0.4.0 don't, and clients never see that version.
+ * The variant of Get that an export uses to read a linearizable key. If members have been removed from one of
+ * the key's once-sets, the leader appends a second version that holds the key's encoded content. Clients
+ * never see that version. Leaders before release 0.4.0 don't append it.
  */
 
 import type { Fields } from '../../core/crdt/fields.ts';

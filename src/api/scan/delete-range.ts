@@ -40,13 +40,16 @@ export interface DeleteRange extends NamedRange {
   /** Values written at or after this time, in microseconds since the Unix epoch, are kept. */
   readonly writtenBefore: number | undefined;
   readonly keysPerSecondMax: number | undefined;
-  /** The level of both the scan and the deletes. It is set only for an ordinary bucket in a cluster with regions. */
+  /**
+   * The consistency level of both the scan and the deletes. It is set only for a non-linearizable bucket in a
+   * cluster with regions.
+   */
   readonly level?: ConsistencyLevel | undefined;
 }
 
 /** The maximum number of concurrent deletes. */
 const deletesMax = 32;
-/** The maximum if each delete waits for a round trip to another region. */
+/** The maximum number of concurrent deletes if each one needs a round trip to another region. */
 const distantDeletesMax = 256;
 const deleteMs = 10_000;
 /** The delay before an interrupted scan resumes. */
@@ -84,7 +87,10 @@ export async function deleteRange(
   await new RangeDeletion(dependencies, range, run).execute();
 }
 
-/** A scan at a weaker consistency level could miss keys. The deletion would then report success without deleting them. */
+/**
+ * Returns the consistency level for the scan, which is at least a quorum. A weaker level could miss keys. The
+ * deletion would then report success without deleting them.
+ */
 function readLevelOf({ bucket, level }: DeleteRange): ConsistencyLevel {
   if (bucket.conflictPolicy === 'linearizable') return 'linearizable';
   return level ?? quorumAtLeast(bucket.readLevel, bucket.replication);

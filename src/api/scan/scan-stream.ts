@@ -69,7 +69,10 @@ const messageBytes = 64 * 1024;
 const rowsWaitMs = 50;
 /** The interval between progress messages when there are no rows. */
 const progressMs = 1_000;
-/** A filtered scan may never find a row, so progress is all that its client sees. */
+/**
+ * The progress interval for a filtered scan. It is shorter because the scan may find no rows, in which case
+ * the client sees only progress messages.
+ */
 const filteredProgressMs = 250;
 /** The approximate size of a row, excluding its key and value. */
 const rowBytes = 200;

@@ -67,9 +67,10 @@ function exportedState(state: TypedState, clock: VectorClock): ExportedVersion {
 }
 
 /**
- * Exports a linearizable key, or returns `undefined` if it has no value. Linearizable keys have no mergeable history, so the
- * exported record has a single version: the current value, identified by its revision. If the key's `fields` have removed once-set
- * members, the version also has a `merge_state` that includes them.
+ * Exports a linearizable key, or returns `undefined` if it has no value. Linearizable keys have no mergeable
+ * history, so the exported record has a single version: the current value, identified by its revision. If
+ * members have been removed from a once-set in `fields`, the version also has a `merge_state` that records
+ * those removals.
  */
 export function exportedValue(
   recordKey: Uint8Array,

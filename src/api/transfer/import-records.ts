@@ -43,7 +43,7 @@ type Call = DuplexCall<ImportRequest, ImportResponse>;
 const recordsMax = 1_000;
 /** An exported record can be this many times as large as a stored one, because a CRDT is exported as both value and state. */
 const exportedGrowth = 2;
-/** The room for the key and the other fields in a call that carries a record. */
+/** The space that is reserved for the key and the other fields in a peer call that carries a record. */
 const callOverheadBytes = 4 * 1024;
 const messageBytesMax = 4 * 1024 * 1024;
 const concurrency = 64;
@@ -107,7 +107,8 @@ export class ImportRecords implements DuplexListener<ImportRequest> {
     }
     if (length > 0)
       return invalid('records', 'must be empty until the last piece of the current record has been sent');
-    // The record's bucket isn't known until the last piece, so buffer pieces only for a caller that may import somewhere.
+    // The record's bucket isn't known until the last piece arrives. To limit who can make the node buffer
+    // pieces, require the `operate` permission on at least one bucket.
     const { rights } = this.#call;
     const rejection =
       rights?.grants().some((grant) => grant.verbs.includes('operate')) === false

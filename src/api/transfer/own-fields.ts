@@ -13,7 +13,10 @@ export function withOwnFields(value: MergedValue): MergedValue {
   };
 }
 
-/** Compares two values, regardless of the order of their fields and of whether they were decoded. */
+/**
+ * Compares two values. The comparison ignores field order and any differences that protobuf decoding
+ * introduces.
+ */
 export function isSameValue(a: MergedValue, b: MergedValue): boolean {
   return isDeepStrictEqual(comparable(withOwnFields(a)), comparable(withOwnFields(b)));
 }
