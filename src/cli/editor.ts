@@ -1,4 +1,4 @@
-/** Lets the user edit a text in $VISUAL or $EDITOR. */
+/** Lets the user edit text in $VISUAL or $EDITOR. */
 
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -27,7 +27,10 @@ export class CommandRun<Flags extends ConnectionFlags = ConnectionFlags> {
   requestId?: string;
   /** What to do if the outcome is unknown. Default: the advice for a write to a key. */
   whenUnknown?: string;
-  /** What a rejected request means for a command whose earlier requests may have changed the cluster. */
+  /**
+   * This text replaces the usual statement that a rejected request changed nothing. A command sets it if
+   * its earlier requests may have changed the cluster.
+   */
   whenNotApplied?: string;
   /** Returns the partial result as JSON, or undefined if the command hasn't changed anything yet. */
   soFar?: () => object | undefined;

@@ -33,7 +33,10 @@ const levels = {
   'each-quorum': ConsistencyLevel.CONSISTENCY_LEVEL_EACH_QUORUM,
 } as const;
 
-/** What `--lost` adds to its list if it has no value. No node ID contains an asterisk. */
+/**
+ * The placeholder for a `--lost` option without a value. It can't be mistaken for a node ID, because IDs
+ * never contain an asterisk.
+ */
 const removedRegions = '*';
 
 export function addPlanCommand(cluster: Command, context: CommandContext): void {
@@ -77,7 +80,8 @@ export function addPlanCommand(cluster: Command, context: CommandContext): void 
 async function planChange(run: CommandRun<PlanFlags>): Promise<void> {
   const request = planRequest(run.flags);
   const lags = request.regionsLost ? await lostLagNotes(run.client, request.removeRegions) : [];
-  // The node rejects the plan without a confirmation, but the operator needs the lag to decide.
+  // Without `--confirm`, the node will reject the plan. Print the replication lag first, because the operator
+  // needs it to decide whether to confirm.
   if (request.confirm === '') for (const lag of lags) run.note(lag);
   const { plan } = await run.client.query(ClusterServiceDefinition, 'planChange', request);
   if (plan === undefined) throw new Error('assertion failed: the response has no plan');

@@ -278,7 +278,7 @@ function settingsNote({ name, exists, settings, had }: PlannedBucket, flags: Res
   }
   if ('conflict_policy' in had)
     return `bucket ${name} already exists with a different conflict_policy. In the backup it was ${had['conflict_policy']}`;
-  // A bucket that gains its second region must be given its levels, even if they stay the same.
+  // Adding a second region to a bucket requires explicit consistency levels, even if they don't change.
   const levels = 'copies' in had && {
     read_level: settings['read_level'],
     write_level: settings['write_level'],

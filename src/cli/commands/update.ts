@@ -81,7 +81,7 @@ async function update(run: CommandRun<UpdateFlags>, keyText: string): Promise<vo
     context: parseContext(flags.context, '--context') ?? new Uint8Array(),
     ttl: flags.ttl === undefined ? undefined : ttlOf(flags.ttl),
   });
-  // Another region could count an update twice if its outcome is unknown.
+  // Don't retry an update in another region if its outcome is unknown, because it could be applied twice.
   const { value, dot, context, report } = await sendWrite(
     run,
     options,

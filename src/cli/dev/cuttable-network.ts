@@ -11,8 +11,8 @@ export interface LinksMessage {
   /** The peer ports of the nodes that this node can't reach. */
   readonly cutPorts: readonly number[];
   /**
-   * The ports of the proxies that lead to other regions, by peer port. Unlike the `peers.routes` setting, they cover the nodes that
-   * are added while this node runs.
+   * Maps the peer port of each node in another region to the port of its proxy. Unlike the `peers.routes`
+   * setting, this table also covers nodes that are added while this node runs.
    */
   readonly routes?: Readonly<Record<number, number>>;
 }
@@ -45,7 +45,10 @@ export class PeerLinks {
   }
 }
 
-/** Follows the parent's messages. Resolves after the first one, so that a node that starts during a cut never crosses it. */
+/**
+ * Applies the link updates that the parent process sends. Resolves after the first update, so that a node
+ * that starts during a cut never reaches the other side.
+ */
 export function linksFromParent(): Promise<{ readonly wrapNetwork: (network: Network) => Network }> {
   const links = new PeerLinks();
   const overrides = { wrapNetwork: (network: Network): Network => links.wrap(network) };
@@ -115,7 +118,10 @@ class CuttableStream implements FrameStream {
     this.#finish(new NetworkError(inner === undefined ? 'unreachable' : 'reset', 'the network was cut'));
   }
 
-  /** Returns whether the next frame gets through. If it doesn't, no later frame does either. */
+  /**
+   * Returns true if the next frame can be delivered. Once one frame has been dropped, all later frames are
+   * dropped too.
+   */
   #passes(): boolean {
     if (!this.#hasLostFrame && this.#end === undefined && this.#parts.isCut()) {
       this.#hasLostFrame = true;

@@ -1,4 +1,7 @@
-/** The things that you can do to a development cluster. The prompt and the Playground both call this implementation. */
+/**
+ * The actions that a user can perform on a development cluster. The prompt and the Playground both call this
+ * implementation.
+ */
 
 import { escapeControls } from '../../core/control-characters.ts';
 import { UsageError } from '../output/terminal.ts';
@@ -45,8 +48,8 @@ export class DevActions {
   }
 
   /**
-   * Performs actions one at a time. A start or a membership change continues in the background, so that you can kill nodes while it
-   * is in progress. Throws UsageError or CallFailure.
+   * Performs actions one at a time. A start or a membership change continues in the background, so that the
+   * user can kill nodes while it is in progress. Throws UsageError or CallFailure.
    */
   perform(action: Action): Promise<ActionResult> {
     const result = this.#previous.then(() => this.#perform(action));

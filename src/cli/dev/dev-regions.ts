@@ -12,7 +12,7 @@ export class DevRegions {
   readonly #folder: DataFolder;
   readonly #portBase: number;
   readonly #wan: Wan;
-  /** For each region, the proxy ports by the peer ports that they lead to. */
+  /** For each region, a table that maps a remote node's peer port to the port of its proxy. */
   readonly #routes: ReadonlyMap<string | undefined, Record<number, number>>;
   #delayMs: number;
 

@@ -105,7 +105,8 @@ export class MemberChanges {
   async #change(wanted: Partial<PlanChangeRequest>): Promise<void> {
     const { cluster, say, timeline, giveUp } = this.#parts;
     await this.#parts.client.withClient(async (client) => {
-      // A stopped node may be the only member of its region, whose loss needs a confirmation.
+      // Always send the confirmation. A stopped node may be the only member of its region, and declaring a
+      // region lost requires confirmation.
       const { clusterId } = await askClusterStatus(client);
       const request = PlanChangeRequest.fromPartial({ ...wanted, confirm: clusterId });
       const { plan } = await client.query(ClusterServiceDefinition, 'planChange', request);

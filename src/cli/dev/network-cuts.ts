@@ -47,7 +47,10 @@ export class NetworkCuts {
     return this.#cuts.map((cut) => `${cut.one.join(', ')} cannot reach ${this.otherSide(cut).join(', ')}`);
   }
 
-  /** Returns the regions on the other side of a cut of regions, and the nodes otherwise. */
+  /**
+   * Returns the other side of a cut. The result lists regions if the cut is between regions, and nodes
+   * otherwise.
+   */
   otherSide({ one, other }: Cut): readonly string[] {
     const regions = this.#regions;
     const rest = this.#cluster.ids.filter((id) => !one.some((name) => regions.covers(name, id)));
@@ -58,7 +61,8 @@ export class NetworkCuts {
   /** Groups `ids` into the sets of nodes that can reach each other, largest first. */
   sides(ids: readonly string[] = this.#cluster.ids): string[][] {
     const sides: string[][] = [];
-    // A third region can reach both sides of a cut between two regions. It joins the first side.
+    // If two regions are cut off from each other, a third region can still reach both. Group its nodes with
+    // the first side.
     for (const id of ids) {
       const side = sides.find((members) => members.every((member) => !this.isCut(id, member)));
       if (side === undefined) sides.push([id]);
@@ -98,7 +102,10 @@ export class NetworkCuts {
     return message;
   }
 
-  /** Prepares the links of a node that is about to start, so that the running nodes know its region's routes and cuts. */
+  /**
+   * Sets up the proxies for a node that is about to start, and sends the updated routes and cuts to the
+   * running nodes.
+   */
   async introduce(id: string): Promise<void> {
     if (this.#regions.of(id) === undefined) return;
     await this.#regions.openProxiesTo(id);

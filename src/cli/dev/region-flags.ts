@@ -6,7 +6,10 @@ import { parseDurationMs } from '../output/duration-text.ts';
 import { UsageError } from '../output/terminal.ts';
 import { DELAY_MS_MAX } from './playground/playground-state.ts';
 
-/** The default bucket has three copies in each region, and a bucket can have 15. */
+/**
+ * The maximum number of regions. The default bucket has three copies in each region, and a bucket can have at
+ * most 15 copies.
+ */
 const regionsMax = 5;
 
 /** Throws UsageError. */

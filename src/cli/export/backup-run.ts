@@ -177,7 +177,7 @@ export async function runBackup(
       if (waits && failures.has(name) && !options.signal.aborted)
         options.note(`retrying bucket ${name}: ${failures.get(name)?.message}`);
       const failure = await save(name, waits);
-      // Wait for an outage only once, however many buckets it affects.
+      // Wait for an outage only once, no matter how many buckets it affects.
       if (failure !== undefined && isTransientFailure(failure)) waits = false;
     }
   }

@@ -32,7 +32,8 @@ export function escapedRow(key: string, value: string): readonly string[] | unde
   // The value matters for a negative key, because `-1,2+SUM(A1)` is one formula in locales that use a decimal comma.
   const isKeyNumber = negativeNumber.test(key) && (isValueNumber || inertText.test(value));
   const hasFormula = (!isKeyNumber && formulaStart.test(key)) || (!isValueNumber && formulaStart.test(value));
-  // Without the marker, an import would take these for an empty row and a repeated header.
+  // These rows need the marker too. Without it, an import would mistake them for an empty row or a repeated
+  // header.
   const isAmbiguous =
     (key.trim() === '' && value.trim() === '') || (/^\ufeff?key$/.test(key) && /^\ufeff?value$/.test(value));
   if (!hasFormula && !isAmbiguous) return undefined;

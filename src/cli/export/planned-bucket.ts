@@ -36,7 +36,8 @@ export function planBucket(
   const present = cluster.buckets.find((one) => one.name === name);
   const copies = settings['copies'] as RegionCopies | undefined;
   if (present !== undefined) {
-    // Don't present a region that the restore would have chosen as a setting from the backup.
+    // If the restore picked the region itself, leave the placement out of the reported differences, because
+    // it didn't come from the backup.
     const isChosen = Object.keys(copies ?? {}).some(
       (region) => !Object.hasOwn(saved['copies'] ?? {}, region),
     );
@@ -54,7 +55,7 @@ export function planBucket(
   };
 }
 
-/** Returns the settings in `before` that have another value now. */
+/** Returns the settings in `before` that have a different value in `now`. */
 function differences(
   before: PlannedBucket['settings'],
   now: PlannedBucket['settings'],
@@ -78,7 +79,7 @@ function fittingSettings(
   const { members } = cluster;
   const counts = (savedCopies ?? {}) as RegionCopies;
   const total = Number(saved['replication'] ?? members.length);
-  // Copies that were spread over several regions would be excessive in one.
+  // The number of copies to use in a single region. The total for several regions would be excessive there.
   const inOne = savedCopies === undefined ? total : Math.min(total, Math.max(3, ...Object.values(counts)));
   const { replication, copies } =
     members[0]?.region === undefined
@@ -97,8 +98,9 @@ function fittingSettings(
 }
 
 /**
- * Keeps the saved regions that the cluster has. If it has none of them, the bucket gets `inOne` copies in a single region, so that a
- * restore never spreads data further than it must.
+ * Keeps the copies in those regions of the backup that also exist in the target cluster. If no region
+ * matches, the bucket gets `inOne` copies in a single region, so that a restore never spreads data to more
+ * regions than necessary.
  */
 function fittingCopies(
   saved: RegionCopies,

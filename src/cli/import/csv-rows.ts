@@ -190,7 +190,10 @@ export async function* csvRows(
     );
 }
 
-/** Clears the marker of an escaped row, which counts only in a column without a name. Returns `cells` itself if there is none. */
+/**
+ * Removes the marker from an escaped row. The marker is recognized only in an unnamed column. Returns `cells`
+ * unchanged if there is no marker.
+ */
 function withoutMarker(cells: string[], { width, unnamed }: Columns): string[] {
   const index = cells.findIndex(
     (cell, at) => (at >= width || unnamed.includes(at)) && cell.trim() === ESCAPE_MARKER,

@@ -86,7 +86,7 @@ export class RowMapper {
     const [expected, found] = [this.#first.defaultKey, this.#latest.defaultKey];
     if (found === expected) return this.#latest.entryOf(row);
     const shared = found && findName(this.#first.names, found);
-    // Keys that come from different fields could overwrite each other.
+    // Reject the row. If keys came from different fields, unrelated rows could overwrite each other.
     const problem =
       found === undefined || findName(names, expected ?? found) === undefined
         ? `the field "${expected}" is missing. Choose a key that every row has with --key-field ${shellWord(shared ?? 'NAME')}`

@@ -180,7 +180,8 @@ function adviceFor(failure: CallFailure, { flags, key }: FailedCommand): string 
     case 'NOT_ENOUGH_REPLICAS':
       if (failure.detail?.region !== undefined)
         return `${nodesDown}. To work without region ${failure.detail.region}, use a node in another region with ${key === undefined ? '--local or ' : ''}--level local-quorum`;
-      // A level that counts all replicas together fails in the same way with and without regions, so the advice covers both.
+      // If the level isn't regional, the error doesn't show whether the cluster has regions. The advice
+      // therefore covers both cases.
       return mayUseWeakerLevel(failure)
         ? `${nodesDown}, or use a weaker level (--level local-quorum if the bucket spans regions and this node's region has a majority of its replicas up; otherwise --level one)`
         : `${nodesDown}, and start them`;

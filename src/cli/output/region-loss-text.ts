@@ -22,7 +22,7 @@ const outcomes = [
 /** Longer lists of buckets are cut off. `--json` has all names. */
 const namesMax = 10;
 
-/** Returns an empty text unless the cluster has several regions. */
+/** Returns an empty string unless the cluster has several regions. */
 export function regionLossText(losses: readonly RegionLoss[]): string {
   if (losses.length < 2) return '';
   const lines = losses.flatMap((loss) => [

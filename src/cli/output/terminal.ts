@@ -68,7 +68,7 @@ export function printData(terminal: Terminal, text: string): void {
   terminal.out(terminal.outIsTerminal ? text : Buffer.from(text));
 }
 
-/** Replaces the current line of standard error, which must be a terminal. An empty text clears the line. */
+/** Replaces the current line of standard error, which must be a terminal. An empty string clears the line. */
 export function redrawLine(terminal: Terminal, text: string): void {
   unescaped(terminal).err(`\r\u001b[K${escapeControls(text).slice(0, terminal.columns - 1)}`);
 }

@@ -4,7 +4,7 @@ import type { NodeReport } from '../output/cluster-status.ts';
 import { formatDurationMs } from '../output/duration-text.ts';
 import { plainTable } from '../output/table.ts';
 
-/** Returns an empty text if the cluster has no regions. */
+/** Returns an empty string if the cluster has no regions. */
 export function regionTable(
   regions: readonly string[],
   nodes: readonly NodeReport[],

@@ -17,7 +17,8 @@ export function withInheritedLimit(own: AvailableMemory, read: ReadFile): Availa
   const containerBytes = Math.min(...cgroupLimits(read));
   if (containerBytes >= Math.min(own.containerBytes || Infinity, own.machineBytes)) return own;
   const inherited = { ...own, containerBytes };
-  // A node takes a larger share of a limit than of a machine. Other processes share an ancestor's limit, so it must not raise the budget.
+  // The budget is a larger fraction of a cgroup limit than of the machine's memory, so applying a limit could
+  // raise the budget. Don't allow that for an ancestor's limit, which other processes share.
   return chooseBudget(undefined, inherited).bytes > chooseBudget(undefined, own).bytes ? own : inherited;
 }
 

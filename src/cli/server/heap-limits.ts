@@ -21,11 +21,13 @@ export function limitHeap(plan: MemoryPlan): () => void {
   if (nodeMajor > nodeMajorMax) return () => {};
   const given = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ').replaceAll('_', '-');
   if (!given.includes('heap-growing-percent')) limitOldGeneration(plan);
-  // The deployment files pass 16, because V8 would choose 1 MiB in a small container. Only a larger size overrides the budget.
+  // The deployment files set the semi-space size to 16 MiB, because V8 would choose 1 MiB in a small
+  // container. Only a larger size overrides the budget.
   const givenMib = [...given.matchAll(/semi-space-size=(\d+)/g)].map(([, size]) => Number(size));
   if (givenMib.some((size) => size > 16)) return () => {};
-  // V8 starts a scavenge when young buffers take four times this size. That must happen before they use up the garbage allowance,
-  // or they would cause a full collection instead.
+  // V8 starts a scavenge when the buffers in the young generation reach four times this size. The scavenge
+  // must start before those buffers use up the garbage allowance. Otherwise, they would trigger a full
+  // collection.
   if (nodeMajor === 24)
     setFlagsFromString(`--scavenger-max-new-space-capacity-mb=${Math.floor(plan.garbageBytesMin / 2 ** 23)}`);
   let factor = 1;

@@ -1,4 +1,7 @@
-/** Asks the cluster whether a caller of the control API may administer it, and remembers the result for when no node is running. */
+/**
+ * Asks the cluster whether a caller of the control API has the `administer` permission. The result is cached,
+ * so that it remains available while no node is running.
+ */
 
 import { AccessServiceDefinition, Verb } from '../../../gen/kindred/v1/access.ts';
 import { ClusterClient } from '../../client/client.ts';
@@ -8,7 +11,7 @@ import type { ClientTls } from '../../client/secure-socket.ts';
 export type Verdict =
   | { readonly kind: 'allowed' }
   | { readonly kind: 'denied'; readonly problem: string }
-  /** No node is running, and none has ever responded for this caller. */
+  /** No node is running, and there is no cached result for this caller. */
   | { readonly kind: 'unknown' };
 
 const callMs = 15_000;

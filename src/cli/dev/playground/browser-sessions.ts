@@ -1,10 +1,12 @@
 /**
- * Under `kindred dev --secure`, the console server presents your client certificate to the nodes, so it must not serve every user of
- * this machine. A browser proves that it belongs to you by opening a link from the terminal. Each link works only once, so a used link
- * in a log or in the browser's history is worthless.
+ * Under `kindred dev --secure`, the console server presents the developer's client certificate to the nodes,
+ * so it must not serve every user of this machine. A browser proves that it belongs to the developer by
+ * opening a link from the terminal. Each link works only once, so a used link in a log or in the browser's
+ * history is worthless.
  *
- * The session's secret is not a cookie, because browsers send a host's cookies to all of its ports (RFC 6265, 8.5). The console keeps
- * it in local storage, which belongs to one port, and sends it in a header.
+ * The session's secret is not a cookie, because browsers send a host's cookies to all of its ports (RFC 6265,
+ * 8.5). The console keeps the secret in local storage, which is separate for each port, and sends it in a
+ * header.
  */
 
 import { randomBytes, timingSafeEqual } from 'node:crypto';

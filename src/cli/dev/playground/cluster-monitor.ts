@@ -25,7 +25,10 @@ export interface MonitorParts {
   readonly clients: NodeClients;
   readonly conflicts: Conflicts;
   readonly timeline: Timeline;
-  /** Whether the log level includes all changes in liveness. If it doesn't, they come from the polls. */
+  /**
+   * Whether the log level includes all changes in liveness. If it doesn't, the monitor detects those changes
+   * by polling.
+   */
   readonly logsLiveness: boolean;
 }
 
@@ -39,7 +42,7 @@ interface Reported {
 }
 
 export class ClusterMonitor {
-  /** Why the latest poll failed, if the reason is not just that a node is down. */
+  /** The reason that the latest poll failed. It isn't set if the poll failed only because a node is down. */
   problem: string | undefined;
   readonly #parts: MonitorParts;
   readonly #reported = new Map<string, Reported>();
@@ -81,7 +84,7 @@ export class ClusterMonitor {
     reported.loggedMs = performance.now();
     reported.peers.set(peer, state as PeerState);
     const { cluster, timeline } = this.#parts;
-    // It is not news that the nodes find each other when the cluster starts, or that a starting node finds its peers.
+    // Don't report that a peer is up while the cluster or this node is starting, because that is expected.
     const isExpected = state === 'up' && (timeline.events.length === 0 || cluster.state(id) === 'starting');
     if (!isExpected) timeline.peerChanged(id, peer, state as PeerState);
   }
@@ -110,7 +113,7 @@ export class ClusterMonitor {
 
   #watch(call: Promise<void>): void {
     call.catch((error: Error) => {
-      // Nodes are expected to go away here, and the page already shows which ones have.
+      // Ignore outages. They are expected in the Playground, and the page already shows which nodes are down.
       const isOutage =
         error instanceof CallFailure &&
         ['UNAVAILABLE', 'DEADLINE_EXCEEDED', 'CANCELLED'].includes(error.code);

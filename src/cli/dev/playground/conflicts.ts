@@ -9,7 +9,10 @@ import { getKey, putKey } from './key-calls.ts';
 import type { NodeClients } from './node-clients.ts';
 import type { Timeline } from './timeline.ts';
 
-/** You may merge the siblings before a check finds them, so the checks of a key must end. */
+/**
+ * The maximum number of checks per key. A limit is needed because the user may merge the siblings before any
+ * check finds them.
+ */
 const checksMax = 600;
 const keysMax = 10;
 
@@ -26,7 +29,7 @@ export class Conflicts {
     this.#timeline = timeline;
   }
 
-  /** Writes a new shopping cart, and then two changes that haven't seen each other. Throws UsageError or CallFailure. */
+  /** Writes a new shopping cart, and then two concurrent changes to it. Throws UsageError or CallFailure. */
   async create(): Promise<{ readonly key: string; readonly through: readonly string[] }> {
     const [largest = [], other] = this.#cuts.servingSides;
     const [first] = largest;
@@ -34,7 +37,8 @@ export class Conflicts {
     if (first === undefined || second === undefined)
       throw new UsageError('a conflict needs two running nodes. Start or add a node first');
     const key = `playground/cart-${randomBytes(3).toString('hex')}`;
-    // One side of a cut has no quorum, but each region has a local one.
+    // During a cut, one side can't reach a quorum. If the cut is between regions, each side can still reach a
+    // local quorum.
     const duringCut = this.#cuts.isCutBetweenRegions
       ? ConsistencyLevel.CONSISTENCY_LEVEL_LOCAL_QUORUM
       : ConsistencyLevel.CONSISTENCY_LEVEL_ONE;

@@ -29,7 +29,10 @@ const actionSchema: z.ZodType<Action> = z.discriminatedUnion('kind', [
   z.strictObject({ kind: z.literal('load'), rate: z.int().min(0).max(LOAD_RATE_MAX) }),
 ]);
 
-/** While no node can identify a new caller, that caller may only bring nodes back. */
+/**
+ * The actions that an unverified caller may perform. If no node is running, a new caller can't be
+ * authenticated, and may only start or resume nodes.
+ */
 const recoveryActions: readonly Action['kind'][] = ['start', 'resume'];
 
 export interface ControlParts {
@@ -50,7 +53,7 @@ export async function serveControl(
   if (method === 'POST') return await serveAction(parts, response.req, response);
   const verdict = await parts.admins.recent(response.req.headers.authorization);
   const state: StateResponse = verdict.kind === 'denied' ? verdict : parts.playground.look();
-  // A caller that no node has identified doesn't get the timeline, which names keys.
+  // Hide the timeline from an unverified caller, because the timeline contains key names.
   sendJson(response, verdict.kind === 'unknown' ? { ...state, events: [] } : state);
 }
 
@@ -74,13 +77,13 @@ async function serveAction(
     sendJson(response, await playground.actions.perform(parsed));
   } catch (error) {
     if (error instanceof UsageError) sendError(response, 400, error.message);
-    // Only a conflict makes calls, and some of its writes may have been applied.
+    // Only the `conflict` action can fail with a `CallFailure`, and some of its writes may have been applied.
     else if (error instanceof CallFailure) sendUnknownOutcome(response, error.message);
     else throw error;
   }
 }
 
-/** Returns the action, or what is wrong with it. */
+/** Returns the parsed action, or an error message. */
 function parseAction(body: string): Action | string {
   try {
     const { data, error } = actionSchema.safeParse(JSON.parse(body));

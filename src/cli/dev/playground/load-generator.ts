@@ -26,7 +26,10 @@ export class LoadGenerator {
     this.#cuts = cuts;
   }
 
-  /** Sets the requests per second. Any rate above 0 resets the totals, so that each experiment starts with its own. */
+  /**
+   * Sets the requests per second. Any rate above 0 resets the totals, so that each experiment starts from
+   * zero.
+   */
   setRate(rate: number): void {
     clearInterval(this.#timer);
     if (rate > 0) {

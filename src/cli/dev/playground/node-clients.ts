@@ -24,7 +24,8 @@ export class NodeClients {
     const endpoint = `${HOST}:${portsOf(id, this.#portBase).client}`;
     if (this.#client === undefined) {
       const client = await this.#prompt.connect();
-      // A client connects on its first call, so one that loses this race holds no resources.
+      // If a concurrent call has already created a client, discard this one. It holds no resources, because a
+      // client doesn't connect until its first call.
       this.#client ??= client;
     }
     return await this.#client.at(endpoint, access === 'write', ask);

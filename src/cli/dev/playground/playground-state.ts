@@ -3,7 +3,10 @@
 export const NODE_ACTIONS = ['kill', 'stop', 'start', 'pause', 'resume', 'remove', 'replace'] as const;
 /** The highest load, in requests per second. */
 export const LOAD_RATE_MAX = 500;
-/** The longest round trip between regions. Kindred supports up to 300 ms, and you can watch what happens beyond that. */
+/**
+ * The maximum round-trip time between regions. It exceeds the 300 ms that Kindred supports, so that users can
+ * experiment with slower links.
+ */
 export const DELAY_MS_MAX = 2000;
 
 export interface NodeAction {
@@ -60,7 +63,7 @@ export interface PlaygroundNode {
   readonly id: string;
   readonly process: 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
   readonly region?: string | undefined;
-  /** The nodes that a cut hides from this one. */
+  /** The nodes that this node can't reach because of a cut. */
   readonly cutFrom: readonly string[];
   /** How this node sees its peers, and how many hints it holds for each. The list is empty unless the node is running. */
   readonly peers: readonly { readonly id: string; readonly state: PeerState; readonly hints: number }[];
@@ -84,7 +87,10 @@ export interface LoadState extends LoadCounts {
 
 export interface PlaygroundRegion {
   readonly name: string;
-  /** How far the region's running nodes are at most behind the other regions. Undefined if that is unknown. */
+  /**
+   * The largest replication lag of the region's running nodes behind the other regions, or `undefined` if it
+   * is unknown.
+   */
   readonly lagMs?: number | undefined;
 }
 

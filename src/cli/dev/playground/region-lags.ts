@@ -1,4 +1,6 @@
-/** Sums up the lag that the nodes report by region, and reports when the regions have caught up after a cut. */
+/**
+ * Aggregates the nodes' replication lag by region, and reports when the regions have caught up after a cut.
+ */
 
 import type { RegionStatus } from '../../../gen/kindred/v1/topology.ts';
 import { durationMsOf } from '../../output/duration-text.ts';
@@ -15,9 +17,12 @@ export interface RegionLagParts {
 
 export class RegionLags {
   readonly #parts: RegionLagParts;
-  /** For each node, the time up to which it has the writes of the other regions. It is infinite if it shares no keys with them. */
+  /**
+   * For each node, the time up to which the node has received the other regions' writes. The time is infinite
+   * if the node shares no keys with other regions.
+   */
   readonly #provenMs = new Map<string, number>();
-  /** The time of the latest heal after which the regions have caught up. */
+  /** The time of the last heal for which the timeline has reported that the regions caught up. */
   #reportedMs: number | undefined;
 
   constructor(parts: RegionLagParts) {
@@ -36,7 +41,10 @@ export class RegionLags {
     return { list, delayMs: regions.delayMs, cuts: cuts.descriptions };
   }
 
-  /** `askedMs` is when the poll was sent. The node took its sample later, so the bound that is derived here errs on the safe side. */
+  /**
+   * Records a node's lag. `askedMs` is the time at which the poll was sent. The node measured its lag after
+   * that time, so the resulting bound is conservative.
+   */
   record(node: string, { region, lags }: RegionStatus, askedMs: number): void {
     const remote = lags.filter(({ fromRegion }) => fromRegion !== region);
     this.#provenMs.set(node, askedMs - Math.max(...remote.map(({ lag }) => durationMsOf(lag) ?? Infinity)));

@@ -1,9 +1,15 @@
-/** The Playground's record of what you did and what the nodes reported. It merges similar reports, so that it stays readable. */
+/**
+ * The Playground's record of the user's actions and the nodes' reports. It merges similar reports, so that it
+ * stays readable.
+ */
 
 import type { Action, PeerState, ReportKind, TimelineEvent } from './playground-state.ts';
 
 export const EVENTS_MAX = 200;
-/** A report is merged into a similar one that was updated within this time, unless you have acted in between. */
+/**
+ * A report is merged into a similar event if that event was updated within this time. Reports are never
+ * merged across a user action.
+ */
 const mergeMs = 10_000;
 
 export type CountedKind = 'hints' | 'handoff' | 'read-repair' | 'anti-entropy';
