@@ -74,7 +74,7 @@ export function completeConfig(
       path: storage.path === undefined ? `./data/${node}` : resolvePath(['storage', 'path'], storage.path),
       recordCacheBytes: storage.recordCacheBytes ?? plan.recordCacheBytes,
     },
-    // The largest message and the largest frame must fit, however small the budget is.
+    // The largest message and the largest frame must fit, no matter how small the budget is.
     limits: {
       ...limits,
       bytesInFlightMax: limits.bytesInFlightMax ?? Math.max(plan.bytesInFlight, limits.messageBytesMax),

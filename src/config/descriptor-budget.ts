@@ -1,12 +1,15 @@
 /**
- * Divides a node's file descriptors among its parts. Storage and peers get theirs first, because a store that can't open a file
- * stops the node. The client port and the HTTP API share the rest.
+ * Divides a node's file descriptors among its components. Storage and peer connections take priority, because
+ * a store that can't open a file stops the node. The client port and the HTTP API share the rest.
  */
 
 export interface StorageDescriptors {
   /** The value files that stay open for reading. */
   readonly valueFiles: number;
-  /** The tables that `DeferredDeletion` keeps open. LevelDB needs none for its tables, because it maps them into memory. */
+  /**
+   * The number of table files that `DeferredDeletion` keeps open. LevelDB itself needs no descriptors for its
+   * tables, because it maps them into memory.
+   */
   readonly tables: number;
 }
 
@@ -34,13 +37,17 @@ export const raiseDescriptorLimit =
 const fixedDescriptors = 96;
 /** Each peer uses this many connections in each direction: one for each of its four channels, and one for reconnecting. */
 const connectionsPerPeer = 5;
-/** However low the limit is, an operator must be able to connect. */
+/**
+ * The minimum number of connections. An operator must be able to connect, no matter how low the descriptor
+ * limit is.
+ */
 const connectionsMin = 8;
 
 export function planStorageDescriptors(limit: number): StorageDescriptors {
   return {
     valueFiles: Math.min(256, Math.ceil(limit / 16)),
-    // Open tables only make deletions faster, so under a low limit they leave more room for connections.
+    // Keeping tables open only makes deletions faster. If the limit is low, give tables a smaller share to
+    // leave more room for connections.
     tables: Math.floor(limit / (limit < 4096 ? 16 : 4)),
   };
 }

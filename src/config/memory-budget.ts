@@ -11,7 +11,10 @@ export const budgetBytesMin: number = 192 * mib;
  */
 const fixedBytes = 128 * mib;
 
-/** The rest of the memory is left to the page cache, which serves the reads that miss the node's own caches. */
+/**
+ * The fraction of the available memory that the default budget uses. The rest is left for the page cache,
+ * which serves the reads that miss the node's own caches.
+ */
 const availableShares = { container: 3 / 4, machine: 1 / 2 } as const;
 
 export interface AvailableMemory {
@@ -28,7 +31,10 @@ export interface MemoryBudget {
   readonly source: 'setting' | 'container' | 'machine' | 'minimum';
 }
 
-/** A machine on which every size reaches its maximum. Tests and the simulator use it, so that they behave the same everywhere. */
+/**
+ * A machine that has enough memory for every cache and buffer to reach its maximum size. Tests and the
+ * simulator use it, so that they behave the same everywhere.
+ */
 const largeMachine: AvailableMemory = { machineBytes: 8192 * mib, containerBytes: 0, nodes: 1 };
 
 export function chooseBudget(
@@ -52,14 +58,22 @@ export interface MemoryPlan {
   /** The hints that are waiting to be written to disk. */
   readonly hintQueueBytes: number;
   readonly watchLogBytes: number;
-  /** The target size of each half of V8's young generation. V8 grows them by doubling, so they can end up a third larger. */
+  /**
+   * The target size of each half of V8's young generation. V8 grows each half by doubling it, so a half can
+   * end up a third larger.
+   */
   readonly semiSpaceBytes: number;
-  /** The range of the garbage that can accumulate between full collections. See `nextGarbageBytes`. */
+  /**
+   * The bounds on the amount of garbage that can accumulate between full collections. See `nextGarbageBytes`.
+   */
   readonly garbageBytesMin: number;
   readonly garbageBytesMax: number;
 }
 
-/** Each part gets a share of the budget, up to the size beyond which it stops making a typical node faster. */
+/**
+ * Gives each component a share of the budget. Each share is capped at the point where more memory no longer
+ * makes a typical node faster.
+ */
 export function planMemory(budgetBytes: number): MemoryPlan {
   const part = (share: number, mibMax: number): number =>
     Math.min(mibMax, Math.floor((share * (budgetBytes - fixedBytes)) / mib)) * mib;
@@ -68,7 +82,8 @@ export function planMemory(budgetBytes: number): MemoryPlan {
     blockCacheBytes: part(1 / 32, 8),
     writeBufferBytes: part(1 / 16, 16),
     bytesInFlight: part(1 / 8, 256),
-    // This queue holds requests that were in flight, so it has no share of its own. It grows only while a peer is slow.
+    // No part of the budget is reserved for this queue, because its contents come from requests that counted
+    // toward `bytesInFlight`. The queue grows only while a peer is slow.
     peerQueueBytes: part(1 / 8, 64),
     hintQueueBytes: part(1 / 16, 64),
     watchLogBytes: part(1 / 16, 64),
@@ -78,12 +93,16 @@ export function planMemory(budgetBytes: number): MemoryPlan {
   };
 }
 
-/** A full collection takes about 25 ms of CPU time, so at this interval it costs a few percent. */
+/**
+ * The target interval between full garbage collections. A collection takes about 25 ms of CPU time, so the
+ * overhead is a few percent.
+ */
 const collectionIntervalMs = 1000;
 
 /**
- * Returns how much garbage to allow before the next full collection, given the allowance and the CPU time between the last two.
- * A node allows more garbage only while it would otherwise collect too often, as it would with large values.
+ * Returns how much garbage to allow before the next full collection. `last` holds the previous allowance and
+ * the CPU time between the last two collections. A node allows more garbage only while it would otherwise
+ * collect too often, as it would with large values.
  */
 export function nextGarbageBytes(
   { garbageBytesMin, garbageBytesMax }: Pick<MemoryPlan, 'garbageBytesMin' | 'garbageBytesMax'>,

@@ -8,7 +8,10 @@ import type { Config } from './config.ts';
 import type { Path, Problem } from './problem.ts';
 import type { RawConfig } from './settings.ts';
 
-/** Gives each bucket its copies and its owner class. A bucket without `copies` stays in `firstRegion`. */
+/**
+ * Fills in each bucket's `copies` and owner class. If a bucket doesn't set `copies`, all its replicas go to
+ * `firstRegion`.
+ */
 export function bucketsInRegions(
   buckets: readonly Bucket[],
   firstRegion: string | undefined,

@@ -51,7 +51,7 @@ export function plainPorts({
   http,
 }: Pick<Config, 'listen' | 'tls' | 'http'>): readonly string[] {
   if (isLoopback(listen.host)) return [];
-  // The HTTP API follows `tls.clients`, whatever `tls.metrics` is.
+  // The HTTP API follows `tls.clients`, regardless of `tls.metrics`.
   const clientPorts = http.api ? ['client', 'http'] : ['client'];
   return [...(tls.clients === 'required' ? [] : clientPorts), ...(tls.peers === 'required' ? [] : ['peer'])];
 }
