@@ -279,7 +279,7 @@ export abstract class Connection implements StreamHost, Session {
     }
   }
 
-  /** 6.1 */
+  /** Handles a DATA frame (6.1). */
   #data(frameFlags: number, id: number, bytes: Buffer, start: number, end: number): void {
     const length = end - start;
     const increment = this.#window.received(length);
@@ -295,7 +295,7 @@ export abstract class Connection implements StreamHost, Session {
     if (endStream) stream.halfClose();
   }
 
-  /** 6.3 */
+  /** Handles a PRIORITY frame (6.3). */
   #priority(id: number, bytes: Buffer, start: number, end: number): void {
     if (id === 0) throw protocolError('PRIORITY on stream 0');
     if (end - start !== 5) throw sizeError('PRIORITY');
@@ -305,7 +305,7 @@ export abstract class Connection implements StreamHost, Session {
     this.guard.idleFrame(this.nowMs);
   }
 
-  /** 6.4 */
+  /** Handles an RST_STREAM frame (6.4). */
   #reset(id: number, bytes: Buffer, start: number, end: number): void {
     if (end - start !== 4) throw sizeError('RST_STREAM');
     if (id === 0 || this.#isIdle(id)) throw protocolError('RST_STREAM on an idle stream');
@@ -316,7 +316,7 @@ export abstract class Connection implements StreamHost, Session {
     stream.abandon(bytes.readUInt32BE(start));
   }
 
-  /** 6.5 */
+  /** Handles a SETTINGS frame (6.5). */
   #settings(frameFlags: number, id: number, bytes: Buffer, start: number, end: number): void {
     if (id !== 0) throw protocolError('SETTINGS must be sent on stream 0');
     if ((frameFlags & flags.ack) !== 0) {
@@ -349,7 +349,7 @@ export abstract class Connection implements StreamHost, Session {
     if (increment > 0 && stream.sendWindow > 0) this.output.send(stream);
   }
 
-  /** 6.7 */
+  /** Handles a PING frame (6.7). */
   #ping(frameFlags: number, id: number, bytes: Buffer, start: number, end: number): void {
     if (id !== 0) throw protocolError('PING must be sent on stream 0');
     if (end - start !== 8) throw sizeError('PING');
@@ -359,14 +359,14 @@ export abstract class Connection implements StreamHost, Session {
     else this.life.answered(data);
   }
 
-  /** 6.8 */
+  /** Handles a GOAWAY frame (6.8). */
   #goaway(id: number, bytes: Buffer, start: number, end: number): void {
     if (id !== 0) throw protocolError('GOAWAY must be sent on stream 0');
     if (end - start < 8) throw sizeError('GOAWAY');
     this.goneAway(bytes.readUInt32BE(start) & windowMax, bytes.readUInt32BE(start + 4));
   }
 
-  /** 6.9 */
+  /** Handles a WINDOW_UPDATE frame (6.9). */
   #windowUpdate(id: number, bytes: Buffer, start: number, end: number): void {
     if (end - start !== 4) throw sizeError('WINDOW_UPDATE');
     const increment = bytes.readUInt32BE(start) & windowMax;
@@ -413,7 +413,7 @@ export abstract class Connection implements StreamHost, Session {
   }
 }
 
-/** 6.9.1 and 6.9.2 */
+/** Returns the error for a flow control window that exceeds the maximum (6.9.1 and 6.9.2). */
 function windowTooLarge(): ConnectionError {
   return new ConnectionError(errorCodes.flowControl, 'flow control window is too large');
 }

@@ -45,7 +45,7 @@ export class HpackDecoder {
     return listBytes <= listBytesMax && count <= fieldsMax ? fields : undefined;
   }
 
-  /** 6.3 */
+  /** Reads a dynamic table size update (6.3). */
   #resize(): void {
     const bytesMax = this.#integer(0x1f);
     if (bytesMax > tableBytesMax) throw compressionError('table size exceeds the limit');
@@ -53,12 +53,15 @@ export class HpackDecoder {
     this.generation++;
   }
 
-  /** 6.1 */
+  /** Reads an indexed header field (6.1). */
   #indexed(): HeaderField {
     return this.#fieldAt(this.#integer(0x7f));
   }
 
-  /** 6.2: a literal, with or without indexing. The never-indexed flag matters only to proxies. */
+  /**
+   * Reads a literal header field, with or without indexing (6.2). The never-indexed flag matters only to
+   * proxies.
+   */
   #literal(first: number): HeaderField {
     const isAdded = first >= 0x40;
     const index = this.#integer(isAdded ? 0x3f : 0x0f);
@@ -78,7 +81,7 @@ export class HpackDecoder {
     return field;
   }
 
-  /** 5.1. No valid value here needs more than 28 bits. */
+  /** Reads an integer (5.1). No valid value here needs more than 28 bits. */
   #integer(prefix: number): number {
     let value = this.#byte() & prefix;
     if (value < prefix) return value;
@@ -90,7 +93,7 @@ export class HpackDecoder {
     throw compressionError('integer is too large');
   }
 
-  /** 5.2 */
+  /** Reads a string literal (5.2). */
   #text(): string {
     if (this.#at >= this.#end) throw compressionError('truncated header block');
     const isHuffman = (this.#bytes[this.#at] as number) >= 0x80;

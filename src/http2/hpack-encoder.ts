@@ -115,7 +115,7 @@ function encodeField(field: Field, pattern = 0x00, prefix = 0x0f): Buffer {
 class BlockWriter {
   readonly #parts: Buffer[] = [];
 
-  /** 5.1 */
+  /** Writes an integer (5.1). */
   integer(pattern: number, prefix: number, value: number): void {
     const bytes: number[] = [];
     if (value < prefix) bytes.push(pattern | value);

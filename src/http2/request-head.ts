@@ -98,7 +98,7 @@ function headOf(fields: readonly HeaderField[]): RequestHead | undefined {
   }
   if (method === undefined || method === '') return undefined;
   if (method === 'CONNECT') {
-    // 8.5
+    // 8.5: a CONNECT request has an authority, but no scheme or path.
     if (scheme !== undefined || path !== undefined || authority === undefined) return undefined;
     return { fields, method, path: '', contentLength };
   }

@@ -47,7 +47,7 @@ export class ServerConnection extends Connection {
     this.shutdown('');
   }
 
-  /** 6.2 */
+  /** Handles request headers or trailers (6.2). */
   protected override headerBlock(block: HeaderBlockHead, bytes: Buffer, start: number, end: number): void {
     const { streamId: id, endStream, dependsOnItself } = block;
     if (id <= this.lastStreamId || (id & 1) === 0) {
