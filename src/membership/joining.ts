@@ -20,14 +20,18 @@ export interface JoiningDependencies {
 /** How often a node logs that it is waiting for approval. */
 const approvalLogIntervalMs = 60_000;
 
-/** How long a starting node waits for its peers, in heartbeat intervals. Long enough for a handshake, but keeps startup fast. */
+/**
+ * How long a starting node waits for its peers, in heartbeat intervals. The wait is long enough for a
+ * handshake, but short enough to keep startup fast.
+ */
 const joinIntervals = 2;
 /** The round trips of a first handshake: TCP, TLS, HTTP/2 and the handshake itself. */
 const handshakeRoundTrips = 4;
 
 /**
- * Returns how long a starting node waits for the peers that it monitors. Remote peers get more time, because they may be the only
- * ones that can detect a rollback of its store. The wait is still bounded, so that a node can start while its region is cut off.
+ * Returns how long a starting node waits for the peers that it monitors. Remote peers get more time, because
+ * they may be the only ones that can detect a rollback of the node's store. The wait is still bounded, so
+ * that a node can start while its region is cut off.
  */
 export function joinWaitMs(
   { watched, regions }: { readonly watched: ReadonlySet<string>; readonly regions: PeerRegions },
@@ -85,8 +89,8 @@ export class Joining {
   }
 
   /**
-   * Stops waiting for a node that has left the cluster. If its approval was required, the members in `notAccepted` must approve the
-   * store instead.
+   * Stops waiting for a node that has left the cluster. If that node's approval was required, the members in
+   * `notAccepted` must approve the store instead.
    */
   left(node: NodeId, notAccepted: readonly NodeId[]): void {
     if (!this.#awaited.has(node)) return;

@@ -62,7 +62,10 @@ export class PeerLocator {
   readonly #configured: ReadonlyMap<string, MemberAddress>;
   readonly #seeds: readonly Endpoint[];
   #mapped: ReadonlyMap<string, MemberAddress> = new Map();
-  /** For each member, the last address it advertised that differed from the address this node was using. */
+  /**
+   * The last alternative address that each member advertised. An address is recorded only if it differs from
+   * the one that this node is using.
+   */
   readonly #announced = new Map<string, MemberAddress>();
   /** For each endpoint, a function that cancels the probe in flight or the delay before the next probe. */
   readonly #probes = new Map<string, () => void>();
@@ -232,9 +235,12 @@ export class PeerLocator {
   }
 
   /**
-   * Returns true if the peer appears to belong to another cluster. Two clusters may have the same ID and node names, and differ
-   * only in their addresses. So if the two nodes' initial cluster maps list different addresses, the peer is accepted only if its
-   * store is empty, is the one that this node last saw on that peer, or is a copy of that one.
+   * Returns true if the peer appears to belong to another cluster. Two clusters may have the same ID and node
+   * names, and differ only in their addresses. If the two nodes' initial cluster maps list different
+   * addresses, the peer's store must therefore be one of the following:
+   * - an empty store
+   * - the first store that this node has seen on that peer
+   * - the store that this node last saw on that peer, or a copy of it
    */
   #isOfOtherCluster(hello: Hello, own: Hello): boolean {
     const isEmpty = hello.openedAtMark === 0 && hello.mapNumber <= 1;

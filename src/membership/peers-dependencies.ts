@@ -1,4 +1,4 @@
-/** What `Peers` needs from the rest of the node. */
+/** The dependencies of `Peers` on the rest of the node. */
 
 import type { NodeId } from '../core/identity.ts';
 import type { FrameStream } from '../env/network.ts';

@@ -26,7 +26,10 @@ import { LivenessLog } from './liveness/liveness-log.ts';
 import { PeerLocator } from './peer-locator.ts';
 import type { PeersDependencies } from './peers-dependencies.ts';
 
-/** The maximum total size of one peer's background calls in flight. No client waits for them. */
+/**
+ * The maximum total size of one peer's background calls in flight. Background calls are those that no client
+ * waits for.
+ */
 const backgroundBytesMax = 16 * 1024 * 1024;
 /** Added to a suspect peer's latency, so that the peer is chosen only as a last resort. */
 const suspectPenaltyMs = 60_000;
@@ -168,10 +171,11 @@ export class Peers {
   }
 
   /**
-   * Resolves once the first handshake with every peer has succeeded or failed, or after `joinWaitMs`. The handshakes let
-   * peers detect whether this store was rolled back, so this node must not assign dots until the promise resolves.
-   * If the store has data from another replica ID, there is no timeout. The promise resolves, and `checked` becomes true, only when
-   * all the approvers (see joining.ts) have accepted the store.
+   * Resolves once the first handshake with every peer has succeeded or failed, or after `joinWaitMs`. The
+   * handshakes let peers detect whether this store was rolled back, so this node must not assign dots until
+   * the promise resolves. If the store has data from another replica ID, there is no timeout. In that case,
+   * the promise resolves only when all the approvers (see joining.ts) have accepted the store. `checked`
+   * becomes true at the same time.
    */
   get joined(): Promise<void> {
     return this.#joining.joined;
@@ -348,7 +352,10 @@ export class Peers {
     env.timers.endOfTick(() => this.#viewChanged());
   }
 
-  /** Never lowers the limits, because records that grew under a larger N remain. */
+  /**
+   * Raises the link limits. They are never lowered, because large records may remain from a time when the
+   * replication factor was higher.
+   */
   #resize(limits: LinkLimits): void {
     const raised = (name: keyof LinkLimits): number => Math.max(limits[name], this.#limits[name]);
     const queueBytesMax = raised('queueBytesMax');

@@ -3,8 +3,9 @@
  * store can't detect the rollback itself. Other nodes can, because the watermark that the store reports at startup is lower than a
  * watermark that it reported earlier.
  *
- * There are no false positives, because a node announces a watermark only once it's on stable storage. A rollback goes undetected
- * if no running peer has seen the store, or if the store lost only the writes since its last watermark (about 1.5 s of writes).
+ * There are no false positives, because a node announces a watermark only once it's on stable storage. A
+ * rollback goes undetected if no running peer has seen the store. It also goes undetected if the store lost
+ * only the writes since its last watermark (about 1.5 s of writes).
  */
 
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';

@@ -109,8 +109,9 @@ export class Gossip {
   }
 
   /**
-   * Resumes gossip with a peer after a cut. Its old stream is closed, because TCP's backoff can keep that stream silent for as long
-   * as the cut lasted. Many peers return at once, so at most one exchange per interval starts early.
+   * Resumes gossip with a peer after a network partition. The old stream is closed, because TCP's backoff can
+   * keep it silent for as long as the partition lasted. Many peers come back at once, so this method starts
+   * at most one extra exchange per interval.
    */
   reconnect(node: string): void {
     const peer = this.#peers.get(node);

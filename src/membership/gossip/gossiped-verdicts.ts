@@ -1,6 +1,7 @@
 /**
- * Publishes a node's verdicts as one gossip entry, and its incarnation as another. A verdict includes the generation of the
- * suspected node, so that it never outlives the process that it describes.
+ * Publishes a node's verdicts and its incarnation as two gossip entries. A verdict is a node's claim that a
+ * peer is suspect or has failed. A verdict includes the generation of the suspected node, so that it never
+ * outlives the process that it describes.
  */
 
 import { utf8Bytes, valueBytesMax } from '../../core/membership/gossip-message.ts';

@@ -30,7 +30,10 @@ export interface HeartbeatState {
   readonly witness?: StoreWitness;
   /** Records the watermarks of peers. */
   readonly marks?: StoredMarks;
-  /** Returns a rejection reason if the peer's store has missed deletions whose tombstones this node has garbage-collected. */
+  /**
+   * Returns a rejection reason if the peer's store is outdated. A store is outdated if it missed a deletion
+   * and this node has since garbage-collected the tombstone.
+   */
   readonly outdated?: (peer: Hello) => string | undefined;
 }
 
@@ -40,7 +43,10 @@ export interface HeartbeatDependencies extends DialerDependencies, HeartbeatStat
   readonly onProbed?: (results: readonly ProbeResult[]) => void;
   /** Called when the peer has proof that this node's store was rolled back. */
   readonly onSetBack?: (reason: string) => void;
-  /** Called when this node's store has missed deletions whose tombstones the peer has garbage-collected. */
+  /**
+   * Called when this node's store is outdated: it missed a deletion, and the peer has since garbage-collected
+   * the tombstone.
+   */
   readonly onOutdated?: (reason: string, peer: Hello) => void;
   readonly onOpen?: (peer: Hello) => void;
   /** Called for every rejected handshake, lost connection and failed connection attempt. */
@@ -62,7 +68,10 @@ export interface HeartbeatOptions extends DialTarget {
   readonly silentMsMax?: number;
 }
 
-/** The maximum number of nodes in one probe request, and of concurrent probes on behalf of one peer. See peer.proto. */
+/**
+ * The maximum number of nodes in one probe request. The same limit applies to the concurrent probes that run
+ * on behalf of one peer. See peer.proto.
+ */
 export const probesMax = 16;
 /**
  * The maximum number of pending `probe` calls per peer. When a peer goes silent, many nodes may ask this node to probe it at once.

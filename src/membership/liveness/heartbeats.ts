@@ -28,13 +28,16 @@ export interface HeartbeatsDependencies {
   /** Called when a peer has proof that this node's store was rolled back. */
   readonly onSetBack: (reason: string) => void;
   /**
-   * Called for every handshake. Returns a rejection reason if the peer's store missed deletions whose tombstones have been
-   * garbage-collected.
+   * Called for every handshake. Returns a rejection reason if the peer's store is outdated: it missed a
+   * deletion, and the tombstone has since been garbage-collected.
    */
   readonly outdated: (peer: Hello) => string | undefined;
   /** Called for every caller whose handshake is incompatible with this node. */
   readonly onMismatch: (caller: Hello) => void;
-  /** Called when this node's store has missed deletions whose tombstones a peer has garbage-collected. */
+  /**
+   * Called when this node's store is outdated: it missed a deletion, and a peer has since garbage-collected
+   * the tombstone.
+   */
   readonly onOutdated: (reason: string, peer: Hello) => void;
   /** The watermarks that peers reported before this process started. */
   readonly knownMarks: Iterable<{
