@@ -1,9 +1,11 @@
 /**
- * The size limits of frames and queues between nodes. A frame must fit N + 1 records of the largest size. A cluster with regions
- * gains copies while it runs, so its nodes raise the configured limits to fit the largest N in the cluster map.
+ * The size limits of frames and queues between nodes. A frame must fit N + 1 records of the largest size. In
+ * a cluster with regions, N can grow at runtime, so the nodes raise the configured limits to fit the largest
+ * N in the cluster map.
  *
- * At level ANY, every member can accept a full record of siblings while it is cut off, so frames also grow with the number of
- * members. Queues don't have to, because an empty queue accepts a call of any size.
+ * The frame limit also grows with the number of members. During a network partition, each member can accept a
+ * full record of siblings at consistency level ANY. The queue limit doesn't need to grow in this way, because
+ * an empty queue accepts a call of any size.
  */
 
 import type { Config } from '../config/config.ts';
@@ -11,7 +13,10 @@ import type { ClusterMap } from '../core/cluster-map/cluster-map.ts';
 
 /** The number of bytes in each frame that are reserved for protocol overhead. */
 const envelopeBytes = 64 * 1024;
-/** The number of members never raises the frame limit above this size, which is the most that an operator can configure. */
+/**
+ * The cap on the frame limit that is derived from the number of members. It equals the highest limit that an
+ * operator can configure.
+ */
 const membersBytesMax = 256 * 1024 * 1024;
 
 export interface LinkLimits {

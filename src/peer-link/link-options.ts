@@ -26,7 +26,10 @@ export interface PeerLinkOptions extends DialTarget, Pick<DialerOptions, 'helloT
   readonly frameBytesMax?: number;
   /** The maximum size of one call. Default 12 MiB. Must stay below the network's frame limit. */
   readonly callBytesMax?: number;
-  /** The shortest interval between deadline checks, and so the longest that a timeout is reported late. Default 10 ms. */
+  /**
+   * The minimum interval between deadline checks. A timeout may be reported up to this much late. Default 10
+   * ms.
+   */
   readonly deadlineStepMs?: number;
 }
 

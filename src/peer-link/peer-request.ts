@@ -37,7 +37,10 @@ const unsupportedMessages: readonly string[] = [
   'this node does not support this kind of call',
 ];
 
-/** Returns true if the peer's release predates the call. Released nodes report this only through the message. */
+/**
+ * Returns true if the peer's release predates the call. Earlier releases have no error code for this case, so
+ * the check uses the error message.
+ */
 export function isUnsupported(failure: RequestFailure): boolean {
   return failure.kind === 'error' && unsupportedMessages.includes(failure.error.message);
 }

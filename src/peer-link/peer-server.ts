@@ -33,7 +33,10 @@ export class PeerServer {
   readonly #acceptor: Acceptor;
   /** The streams that have completed the handshake, by node ID. */
   readonly #byNode = new Map<string, IncomingStream>();
-  /** For each node, the last process that was disconnected so that the process that sends heartbeats could replace it. */
+  /**
+   * For each node, the last process that was disconnected in favor of the process that responds to
+   * heartbeats.
+   */
   readonly #displaced = new Map<string, Hello>();
   readonly #isNewRejection = firstOccurrences(1_000);
 

@@ -32,7 +32,10 @@ export interface PeerRoute {
   readonly viaPort: number;
 }
 
-/** Opens connections through their routes. The address keeps its `node`, so TLS verifies the peer and not the proxy. */
+/**
+ * Returns sockets that connect through a proxy if the address has a route. The address keeps its `node`, so
+ * TLS verifies the peer and not the proxy.
+ */
 export function routedSockets(routes: readonly PeerRoute[], sockets: PeerSockets = tcpSockets): PeerSockets {
   return {
     ...sockets,

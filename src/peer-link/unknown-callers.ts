@@ -1,4 +1,7 @@
-/** Limits the memory of the peer port's connections until they present a node certificate or complete a handshake. */
+/**
+ * Limits the memory that unauthenticated connections to the peer port can use. A connection is authenticated
+ * once it presents a node certificate or completes a handshake.
+ */
 
 import type { Socket } from 'node:net';
 import { MemoryShare } from '../core/admission/memory-share.ts';
@@ -6,7 +9,10 @@ import { slotOf } from '../env/connection-slots.ts';
 import { callerAt } from '../tls/connection-caller.ts';
 
 const bytesMax = 8 * 1024 * 1024;
-/** The charge for each stream. It keeps unknown callers far below the `Acceptor`'s limit on streams. */
+/**
+ * The number of bytes charged for each stream. This charge keeps unauthenticated callers far below the
+ * `Acceptor`'s stream limit.
+ */
 const streamBytes = 8 * 1024;
 
 export class UnknownCallers {

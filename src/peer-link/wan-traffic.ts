@@ -1,10 +1,16 @@
-/** The treatment of connections to other regions: a larger flow control window, and counters of the bytes and records sent. */
+/**
+ * Connections to other regions get a larger flow control window. This node also counts the bytes and records
+ * that it sends on them.
+ */
 
 import { Origin } from '../gen/kindred/peer/v1/peer.ts';
 import type { WanMetrics } from '../observe/wan-metrics.ts';
 import type { CallBody, ReplyBody } from './peer-calls.ts';
 
-/** Allows about 100 MiB/s at a round trip of 80 ms, because the receiver renews the connection's window when half of it is used. */
+/**
+ * This window allows about 100 MiB/s at a round trip of 80 ms, because the receiver renews the connection's
+ * window when half of it is used.
+ */
 export const wanWindowBytes: number = 16 * 1024 * 1024;
 
 /** Returns `undefined` unless the node is in another region. */
