@@ -65,7 +65,10 @@ export interface ChangeSpec extends RegionRequest {
   readonly lost?: readonly NodeId[];
   /** True if all members of `removeRegions` are permanently down. */
   readonly regionsLost?: boolean;
-  /** The cluster ID. It is required if the plan declares a whole region lost, whether by name or member by member. */
+  /**
+   * The cluster ID. It is required if the plan declares a whole region lost, either by naming the region or
+   * by listing all of its members.
+   */
   readonly confirm?: string;
 }
 
@@ -91,7 +94,10 @@ export interface DecidedMap {
 }
 
 export interface RecoveryRequest {
-  /** Members that are permanently down. Any data stored only on them is lost. Empty if the voters are up but lost their disks. */
+  /**
+   * Members that are permanently down. Any data stored only on them is lost. The list is empty if the voters
+   * are up but have lost their disks.
+   */
   readonly lost?: readonly NodeId[];
   /** Regions whose members are all permanently down. */
   readonly lostRegions?: readonly string[];
@@ -108,8 +114,10 @@ export interface RecoveredCluster {
 export interface Rejection {
   readonly kind: 'refused';
   /**
-   * `request` means that the request is invalid. `state` means that it conflicts with the cluster's current state. `unreachable`
-   * means that too few members responded, so a retry may succeed.
+   * The cause of the rejection.
+   * - `request`: the request is invalid.
+   * - `state`: the request conflicts with the cluster's current state.
+   * - `unreachable`: too few members responded, so a retry may succeed.
    */
   readonly cause: 'request' | 'state' | 'unreachable';
   /** A human-readable sentence that explains the problem and the remedy. */

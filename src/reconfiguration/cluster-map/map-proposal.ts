@@ -13,7 +13,10 @@ import type { MapVoter } from './map-voter.ts';
 
 /** The result of a proposal. The chosen map may differ from the proposed one. */
 export type ProposalOutcome =
-  /** `mayIncludeOwn` means that `map` is a later version, and that the proposed map may have been chosen before it. */
+  /**
+   * `mayIncludeOwn` is true if `map` has a later version than the proposed map, and the proposed map may have
+   * been chosen in between.
+   */
   | { readonly kind: 'decided'; readonly map: ClusterMap; readonly mayIncludeOwn: boolean }
   /**
    * `reason` lists the missing votes. `mayFollow` means that a voter may have accepted the map, so it may still be chosen later.
@@ -162,7 +165,7 @@ function problemOf(failure: RequestFailure): string {
     : 'is unreachable';
 }
 
-/** Whether this is the empty response from a node that has an older map or isn't allowed to vote. */
+/** Whether the vote is empty. A node sends an empty vote if it has an older map or isn't allowed to vote. */
 function isBehind({ granted, promised, map }: MapVote): boolean {
   return !granted && promised === 0 && map === '';
 }

@@ -49,7 +49,7 @@ export class MapVoter {
     return accepted && decodeMap(accepted.map);
   }
 
-  /** Returns a reason to reject the proposed recovery if it lists a member as lost even though that member is up. */
+  /** Returns a reason to reject a proposed recovery that declares a running member lost. */
   objectionTo(proposed: ClusterMap): string | undefined {
     const { storeOf, map } = this.#deps;
     if (proposed.number !== recoveredNumber(map().number)) return undefined;
@@ -84,9 +84,9 @@ export class MapVoter {
   }
 
   /**
-   * Returns a ballot for map version `number` that is higher than `heard` and than any ballot this node has promised. The node
-   * promises the new ballot before using it, so a ballot is never reused after a restart. Returns `undefined` if `present` is no
-   * longer the current map.
+   * Returns a new ballot for map version `number`. The ballot is higher than `heard`, and higher than any
+   * ballot that this node has promised. The node promises the new ballot before using it, so a ballot is
+   * never reused after a restart. Returns `undefined` if `present` is no longer the current map.
    */
   async newBallot(present: ClusterMap, number: number, heard: number): Promise<number | undefined> {
     const { self, identity, map } = this.#deps;

@@ -113,7 +113,10 @@ export class NextMap {
     if (accepted !== undefined) await this.decide(accepted);
   }
 
-  /** True if the voters should change, because a voter has lost its store or more or better candidates have become available. */
+  /**
+   * True if the voters should change. Either a voter has lost its store, or the available members allow a
+   * larger or better-distributed set of voters.
+   */
   get needsNewMapVoters(): boolean {
     const { map } = this.#deps.layout;
     const isReplaced = ({ node, store }: VoterEntry): boolean =>

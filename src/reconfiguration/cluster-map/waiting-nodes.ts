@@ -59,7 +59,8 @@ export class WaitingNodes implements BackgroundService {
         stream.close();
         return;
       }
-      // Streams that have sent no request don't count, or they could keep a node from joining. The network limits them.
+      // Don't count streams that haven't sent a request, because idle streams could then keep a node from
+      // joining. The network layer limits those streams.
       const others = [...this.#waiting].filter(([other, node]) => other !== stream && node !== undefined);
       if (others.length >= waitingMax) {
         stream.close();

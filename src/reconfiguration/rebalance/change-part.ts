@@ -63,7 +63,10 @@ export interface ChangePartDependencies {
   /** See `HistoryCopy`. */
   readonly copyHistories: (scope: 'incoming', signal: AbortSignal) => Promise<boolean>;
   readonly antiEntropy: { compare(exchange: Exchange): Promise<ExchangeEnd> };
-  /** Returns the newest epoch up to which none of this store's writes are still waiting in hints. See `SettledStore`. */
+  /**
+   * Returns the newest settled epoch. No hint holds a write that this store coordinated in that epoch or an
+   * earlier one. See `SettledStore`.
+   */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
   /** Returns true if this store is in sync, so that it can vote on linearizable keys in place of a lost store. */
@@ -93,7 +96,10 @@ export class ChangePart implements BackgroundService {
   /** The exchanges that have succeeded under the current map. Each entry is an owner class and a peer ID, joined by a space. */
   #compared = new Set<string>();
   #waitsFor = '';
-  /** Doubles after each incomplete history copy, because every attempt scans the keys again. */
+  /**
+   * The retry delay. It doubles after each incomplete copy of the request histories, because every attempt
+   * scans the keys again.
+   */
   #retryMs = retryMs;
   #doneUnder = 0;
   #settledEpoch = 0;
@@ -219,7 +225,8 @@ export class ChangePart implements BackgroundService {
     this.#waitsFor = 'copying';
     if (mustRaiseEpochFloor(plan)) await store.identity.epochs.raiseFloor();
     plan.isEpochFloorRaised = true;
-    // Leave out the lost replicas, or the copy would wait for them forever if only they have all of a partition's classes.
+    // Exclude lost replicas. If they were the only nodes that stored all of a partition's owner classes, the
+    // copy would wait for them forever.
     const ownersOf = (partition: PartitionId): readonly (readonly NodeId[])[] =>
       layout.classNumbers
         .filter((ownerClass) => layout.isComing(ownerClass, partition, self))

@@ -1,6 +1,6 @@
 /**
- * Drops this node's records and hints for deleted buckets. The cluster releases a bucket's name once all members report that they
- * have done so (core/cluster-map/deleted-buckets.ts).
+ * Drops this node's records and hints for deleted buckets. The cluster releases a bucket's name once all
+ * members report that they have dropped its data (core/cluster-map/deleted-buckets.ts).
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
@@ -71,8 +71,8 @@ export class DroppedBuckets implements BackgroundService {
   }
 
   /**
-   * Drops the data of any bucket that was deleted without this node noticing, because a new bucket may have the same name. Call
-   * this before adopting `map`, while writes are paused.
+   * Drops the data of any bucket whose deletion this node missed, because a new bucket may have the same
+   * name. Call this before adopting `map`, while writes are paused.
    */
   async prepare(map: ClusterMap): Promise<void> {
     const { layout } = this.#deps;

@@ -60,8 +60,8 @@ export class LateWrites {
   }
 
   /**
-   * Returns a superset of the keys that a member may lack. Returns `undefined` if it may lack any key, for example because this
-   * node has restarted or the member has a new disk.
+   * Returns a superset of the keys that a member may lack. Returns `undefined` if those keys are unknown, for
+   * example because this node has restarted or the member has a new disk.
    */
   keysFor(member: NodeId): readonly Uint8Array[] | undefined {
     if (this.#known === undefined) return undefined;
@@ -72,7 +72,10 @@ export class LateWrites {
   }
 }
 
-/** Whether `map` moves the change from the joint phase to cleanup. False if it was aborted or this node skipped a map. */
+/**
+ * Whether `map` moves the change from the joint phase to cleanup. False if the change was aborted or this
+ * node skipped a map.
+ */
 function haveNewOwnersTakenOver(map: Change, before: Change): boolean {
   const isNext = map.number === before.number + 1;
   if (!isNext || map.change?.step !== 'tidy' || before.change?.step !== 'both') return false;

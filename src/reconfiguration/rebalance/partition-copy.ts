@@ -31,9 +31,9 @@ export type CopyPartitions = (request: CopyRequest, signal: AbortSignal) => Prom
 /** Most partitions are small, so a high concurrency is needed to hide the latency of a distant or busy source. */
 const concurrency = 32;
 /**
- * The number of copied records per throttle token. Operators tend to add nodes when a cluster is busy, which is when the throttle
- * is at its minimum rate. Even then, it must not slow the copy below the rate that copy-pace.ts sets. With this value, the minimum
- * is 30,000 records per second.
+ * The number of copied records per throttle token. Operators tend to add nodes when a cluster is busy, which
+ * is when the throttle is at its minimum rate. Even then, the throttle must not slow the copy below the rate
+ * that copy-pace.ts sets. With this value, the minimum is 30,000 records per second.
  */
 const recordsPerToken = 3;
 /** The size limit for the records in one response. */
@@ -71,7 +71,10 @@ export class PartitionCopy {
     return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
   }
 
-  /** `left` has the replica set of each class that is left to copy. By default, that is every incoming class. */
+  /**
+   * `left` lists the replica set of each owner class that still has to be copied. It defaults to all incoming
+   * classes.
+   */
   async #copy(partition: PartitionId, left?: readonly (readonly NodeId[])[]): Promise<boolean> {
     const { layout, trees, peers } = this.#deps;
     // Build the trees first, because doing so after the copy would reread all copied records.

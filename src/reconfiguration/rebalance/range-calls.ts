@@ -61,7 +61,8 @@ export function rangeCalls({ layout, records }: RangeCallsDependencies): RangeCa
   return {
     readRange: async ({ partition, after, bytesMax: wanted }, { node }) => {
       const limit = Math.min(bytesMax, Math.max(1, wanted));
-      // Append a zero byte to get the next possible key. Copy it, because the request's buffer may be reused during the disk read.
+      // Append a zero byte to get the next possible key. Copy the key, because the request's buffer may be
+      // reused during the disk read.
       const from = new Uint8Array(after.length === 0 ? 0 : after.length + 1);
       from.set(after);
       const value = await reads.run(() => read(node as NodeId, partition as PartitionId, from, limit));

@@ -36,7 +36,10 @@ export interface UnownedRecordsDependencies {
 
 type Owns = (ownerClass: OwnerClass, partition: PartitionId) => boolean;
 
-/** For each partition, the buckets to drop although the node keeps other buckets of their class. */
+/**
+ * For each partition, the buckets that have been split off from their owner class. The node drops these
+ * buckets but keeps the rest of the class.
+ */
 type SplitOff = ReadonlyMap<PartitionId, readonly Bucket[]>;
 
 /** The number of partitions to clear concurrently. Clearing a partition mostly waits for the disk. */
@@ -56,7 +59,8 @@ export class UnownedRecords {
     const owns: Owns = (ownerClass, partition) =>
       layout.placementFor(ownerClass).isReplica(partition, layout.self.id);
     const dropped = this.#drop(partitions, owns, new Map(), signal);
-    // Ordinary collection may never rewrite a value file, but a bucket that leaves a region must also leave its disks.
+    // When a bucket leaves a region, its data must be erased from that region's disks. Purge the values
+    // explicitly, because ordinary garbage collection may never rewrite their files.
     const gone = layout.region === undefined ? [] : bucketsLeaving(layout.map, layout.region);
     return gone.length === 0 ? dropped : dropped.then(() => this.#deps.store.purgeValues(gone, signal));
   }
@@ -85,7 +89,10 @@ export class UnownedRecords {
     return true;
   }
 
-  /** The maps that this node missed may have split a class, and moved only some of its buckets to other nodes. */
+  /**
+   * Finds the buckets that were split off from their owner class. A map that this node missed may have split
+   * a class and moved only some of its buckets to other nodes.
+   */
   #splitOff(map: ClusterMap, keeps: Owns): SplitOff {
     const { layout } = this.#deps;
     const splitOff = new Map<PartitionId, readonly Bucket[]>();
@@ -134,7 +141,8 @@ export class UnownedRecords {
       (partition) => this.#clear(partition, owns, splitOff.get(partition)),
       signal,
     );
-    // The request history goes after the records, because a record without its history would appear to have no gaps.
+    // Delete the request history after the records. If a record remained without its history, the history
+    // would wrongly appear to have no gaps.
     await store.requests.forget(hasLeft, signal);
     // Dropping the Paxos promises is safe. If this node regains the partition, it relearns them from the partition's replicas.
     for (const ownerClass of layout.classNumbers) {
