@@ -46,11 +46,14 @@ export interface OperationRun {
 /** The members that made an operation fail. */
 export interface UnreachableMembers {
   readonly ids: readonly string[];
-  /** True if the operation would accept a request to skip them. */
+  /** True if the operator can rerun the operation without these members. */
   readonly canSkip: boolean;
 }
 
-/** An expected failure of an operation. Its message is for the operator, and it isn't logged as a bug. */
+/**
+ * An expected failure of an operation. The message is meant for the operator, and the error isn't logged as a
+ * bug.
+ */
 export class OperationFailedError extends Error {
   override readonly name = 'OperationFailedError';
   readonly unreachable: UnreachableMembers | undefined;
@@ -63,7 +66,7 @@ export class OperationFailedError extends Error {
 
 export type Started =
   | { readonly kind: 'started'; readonly operation: OperationView }
-  /** No more operations of this kind may run. `running` is the oldest one. */
+  /** The limit on concurrent operations of this kind has been reached. `running` is the oldest of them. */
   | { readonly kind: 'busy'; readonly running: OperationView };
 
 interface Operation {
@@ -134,7 +137,7 @@ export class Operations implements Pick<BackgroundService, 'stop'> {
     return this.#operations.get(id)?.view;
   }
 
-  /** Newest first. */
+  /** Returns the operations, newest first. */
   list(): readonly OperationView[] {
     return [...this.#operations.values()].map(({ view }) => view).reverse();
   }

@@ -1,4 +1,7 @@
-/** An operator-initiated repair: one exchange with every peer for every replication factor. A dry run only counts differences. */
+/**
+ * An operator-initiated repair: one exchange with every peer for every owner class. A dry run only counts
+ * differences.
+ */
 
 import type { Throttle } from '../core/rate-limit/throttle.ts';
 import { sleep } from '../env/async.ts';

@@ -47,7 +47,7 @@ export interface EndedExchange {
   readonly place: PeerPlace | undefined;
 }
 
-/** What a cluster with regions adds to the exchanges. */
+/** The additional dependencies of anti-entropy in a cluster with regions. */
 export interface RegionExchanges {
   readonly backlog: { isReplayingTo(peer: NodeId): boolean };
   /** Flushes this node's store. */
@@ -146,7 +146,7 @@ export class AntiEntropy implements BackgroundService {
     this.#layoutChanged();
     dependencies.layout.onChange((map, before) => {
       this.#layoutChanged();
-      // The lag is unproven for partitions whose replicas have changed.
+      // If a partition's replicas have changed, its replication lag is unknown until the next exchange.
       if (dependencies.layout.region !== undefined && !hasSameOwners(map, before))
         for (const { node } of this.#peers) this.compareSoon(node);
     });
@@ -208,7 +208,8 @@ export class AntiEntropy implements BackgroundService {
   }
 
   /**
-   * Returns each combination of peer and replication factor for which this node shares partitions. A full repair covers them all.
+   * Returns each combination of peer and owner class for which this node shares partitions. A full repair
+   * covers them all.
    */
   pairs(): readonly {
     readonly peer: NodeId;
@@ -255,7 +256,7 @@ export class AntiEntropy implements BackgroundService {
     await queue.run(() => this.#round(peer));
   }
 
-  /** Syncs all data shared with a peer, one replication factor at a time. */
+  /** Syncs all data shared with a peer, one owner class at a time. */
   async #round(peer: Peer): Promise<void> {
     const { env, layout, trees, tombstones, closing } = this.#deps;
     const beganAtMs = tombstones.exchangeStart();
@@ -286,7 +287,8 @@ export class AntiEntropy implements BackgroundService {
     if (worst === undefined && closing.waitsFor(peer.node)) store = await this.#storeOf(peer.node);
     if (store !== undefined && (worst === undefined || worst === 'equal'))
       closing.compared(peer.node, beganAtMs, store);
-    // An exchange with a store that is still syncing doesn't bound the lag, so it's repeated as early as a failed one.
+    // If the peer's store is still syncing, the exchange doesn't bound the replication lag. Keep the short
+    // retry delay in that case.
     if (isPeerSyncing) return;
     if (worst === undefined || worst === 'equal' || worst === 'looked') peer.dueMs = this.#laterMs(1);
   }
@@ -299,7 +301,10 @@ export class AntiEntropy implements BackgroundService {
     onEqual(ended, running.now() - startedAtMs);
   }
 
-  /** Asks a peer that shares no partitions with this node to report on its store, because that peer may still hold hints. */
+  /**
+   * Asks a peer for the state of its store. The peer shares no partitions with this node, but it may still
+   * hold hints.
+   */
   async #storeOf(peer: NodeId): Promise<ReportedStore | undefined> {
     const { layout, throttle } = this.#deps;
     const [ownerClass] = layout.classNumbers;

@@ -47,7 +47,10 @@ export interface ExchangeLogDependencies {
   readonly runningMs: () => number;
   readonly identity: Pick<IdentityStore, 'storedMark'>;
   readonly layout: Pick<ClusterLayout, 'map' | 'others'>;
-  /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
+  /**
+   * Called with background storage errors. The callback doesn't need to stop the node, because the store's
+   * error listeners do that.
+   */
   readonly onError: (error: unknown) => void;
 }
 
@@ -63,13 +66,17 @@ interface Peer {
 }
 
 /**
- * The tombstone collection cutoffs for a partition, combined over all its other replicas. A cutoff is `undefined` if some replica
- * has no exchange that establishes it, and infinite if there are no other replicas.
+ * The tombstone collection cutoffs for a partition, combined over all its other replicas. A cutoff is
+ * `undefined` until this node has completed a qualifying exchange with each of those replicas. If there are
+ * no other replicas, the cutoff is infinite.
  */
 export interface ReplicasCompared {
   /** Records that arrived before this time are on every other replica. */
   readonly confirmedBeforeMs: number | undefined;
-  /** Like `confirmedBeforeMs`, but counts only exchanges that are at least a grace period old and whose fences are on disk. */
+  /**
+   * Like `confirmedBeforeMs`, but counts an exchange only once it is a grace period old and its fence is on
+   * disk.
+   */
   readonly collectableBeforeMs: number | undefined;
   /** Like `collectableBeforeMs`, but delayed so that the other replicas have time to consider the same records collectable. */
   readonly deletableBeforeMs: number | undefined;
@@ -85,8 +92,8 @@ export async function openExchangeLog(deps: ExchangeLogDependencies, graceMs: nu
 }
 
 /**
- * Returns a digest that identifies the map for which the exchanges are valid. It's stored on disk, so the digest of the initial map
- * must never change.
+ * Returns a digest that identifies the map for which the exchanges are valid. The digest is stored on disk,
+ * so the digest of the initial map must never change.
  */
 function rulesOf(map: ClusterMap): Uint8Array {
   return digest64(new TextEncoder().encode(map.number === 1 ? map.origin : encodeMap(map)));
@@ -133,7 +140,10 @@ export class ExchangeLog {
     return latestMs;
   }
 
-  /** Yields the known watermarks of peers' stores, which are used to detect rollbacks and are recorded in hints. */
+  /**
+   * Yields the known watermarks of peers' stores. This node uses the watermarks to detect rollbacks, and also
+   * records them in hints.
+   */
   *knownMarks(): Iterable<{
     readonly nodeId: NodeId;
     readonly replicaId: number;

@@ -94,7 +94,10 @@ export class ExchangePeer {
     this.startMapVersion = dependencies.layout.version;
   }
 
-  /** The connected peer process, if any. It matters because a peer that restarts may lose data that was already compared. */
+  /**
+   * The connected peer process, if any. The exchange tracks the process because a peer that restarts may lose
+   * data that was already compared.
+   */
   get process(): StoreProcess | undefined {
     const peer = this.#deps.link.peer;
     if (peer === undefined) return undefined;

@@ -95,9 +95,15 @@ export type ExchangeOutcome =
       /** True if the peer's store had started empty and was still syncing when the exchange began. */
       readonly isPeerSyncing?: boolean | undefined;
     }
-  /** The trees were fully compared, but some keys weren't repaired, or the exchange was a dry run or limited to one bucket. */
+  /**
+   * The trees were fully compared, but the nodes may still differ. Either some keys couldn't be repaired, or
+   * the exchange was a dry run or covered only one bucket.
+   */
   | { readonly kind: 'looked' }
-  /** This node or the peer is still building its trees, or the exchange yielded to the peer's hints. */
+  /**
+   * The exchange was postponed. Either a node is still building its trees, or the peer is replaying hints
+   * (see `yieldsToHints`).
+   */
   | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
   | { readonly kind: 'stopped' }
   | ExchangeFailure;

@@ -1,9 +1,11 @@
 /**
- * The state that a replica sends to a future replica at the end of an exchange, in addition to its records:
+ * At the end of an exchange, a replica sends two kinds of state to a future replica, in addition to its
+ * records:
  *
- * - Its tombstone collection progress. The receiver needs this to reject a late hint that would bring back a deleted value (see
- *   `TombstonePolicy.outlives`), or a store that was rolled back to before the deletion (see core/repair/store-fence.ts).
- * - Its Paxos promises to the leaders of linearizable keys.
+ * - The sender's tombstone collection progress. The receiver needs this to reject a late hint that would
+ *   bring back a deleted value (see `TombstonePolicy.outlives`), or a store that was rolled back to before
+ *   the deletion (see core/repair/store-fence.ts).
+ * - The sender's Paxos promises to the leaders of linearizable keys.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';

@@ -1,12 +1,15 @@
 /**
- * Limits how many keys an exchange with another region repairs at once. Small records need a large window to fill a long link, but
- * the same number of large records would exhaust the memory of both nodes.
+ * Limits how many keys an exchange with another region repairs at once. Small records need a large window to
+ * saturate a high-latency link, but the same number of large records would exhaust the memory of both nodes.
  */
 
 const bytesInFlight = 8 * 2 ** 20;
 const keysMin = 4;
 const keysMax = 1_024;
-/** The size that is assumed before the first record has arrived. It allows 64 keys, as within a region. */
+/**
+ * The record size to assume until the first record arrives. It gives a window of 64 keys, the same as for an
+ * exchange within a region.
+ */
 const firstBytes = 128 * 1_024;
 /** The estimate rises to a large record's size at once, and decays by this factor with each smaller record. */
 const decay = 0.98;
@@ -16,7 +19,7 @@ export class KeyWindow {
   #running = 0;
   #recordBytes = firstBytes;
 
-  /** Takes the size of a call that carried a record, including its reply. */
+  /** Updates the estimated record size. `bytes` is the combined size of a call and its reply. */
   observe(bytes: number): void {
     this.#recordBytes = Math.max(bytes, this.#recordBytes * decay);
   }

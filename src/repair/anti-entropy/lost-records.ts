@@ -30,7 +30,10 @@ const keysMax = 1_000;
 export class LostRecords<Place extends LostPlace> {
   readonly #deps: LostRecordsDependencies<Place>;
   readonly #graceMs: number;
-  /** For each lost key, the time of the first report, and an upper bound on how far tombstone collection had progressed by then. */
+  /**
+   * Maps each lost key to the time at which it was first reported. `collected` is an upper bound on the
+   * progress of tombstone collection at that time.
+   */
   readonly #found = new Map<string, { readonly atMs: number; readonly collected: Collected }>();
 
   constructor(dependencies: LostRecordsDependencies<Place>, graceMs: number) {

@@ -36,7 +36,10 @@ export async function storeQuiet(
   await Promise.all(stored);
 }
 
-/** Whether the partition's trees are complete and not yet saved, and the partition is idle (`changedAt` is at most `poll`). */
+/**
+ * Whether the partition's trees should be saved. The trees must be complete and not yet saved. The partition
+ * must also be idle, which means that `changedAt` is at most `poll`.
+ */
 function isQuiet(held: HeldPartition, poll: number): boolean {
   return isComplete(held) && !held.stored && held.changedAt <= poll && held.emptying === undefined;
 }

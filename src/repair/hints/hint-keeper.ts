@@ -1,7 +1,8 @@
 /**
- * Stores two kinds of hints (Dynamo, section 4.6): background hints for replicas that missed a write, and hints that this node
- * accepts as a fallback node. No client waits for background hints, so they have no backpressure, and the number of bytes waiting
- * for the disk is capped. Excess hints are dropped and counted, and anti-entropy repairs the missed writes.
+ * Stores two kinds of hints (Dynamo, section 4.6): background hints for replicas that missed a write, and
+ * hints that this node accepts as a fallback node. No client waits for background hints, so nothing applies
+ * backpressure to them. Instead, the number of bytes waiting for the disk is capped. Excess hints are dropped
+ * and counted, and anti-entropy repairs the missed writes.
  *
  * A region without copies of a bucket stores no hints for it. Hints for other regions are never fsynced, and may use only part of
  * each limit.
@@ -67,7 +68,7 @@ export class HintKeeper {
   readonly #deps: HintKeeperDependencies;
   readonly #options: HintKeeperOptions;
   #bytesWaiting = 0;
-  /** The part of `#bytesWaiting` that is for other regions. */
+  /** The portion of `#bytesWaiting` that belongs to hints for other regions. */
   #remoteBytesWaiting = 0;
   readonly #isRemote = (target: NodeId): boolean => isRemoteTarget(this.#deps.layout, target);
 

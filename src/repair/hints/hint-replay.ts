@@ -63,9 +63,11 @@ export interface HintReplayDependencies {
 }
 
 /**
- * The result of sending a hint. `confirmed`: the record is durable on the target. `refused`: the target's record of this key is
- * corrupt and awaits repair, but other hints may succeed. `outdated`: the target has collected tombstones that may be newer.
- * `unreachable`: there was no response.
+ * The result of sending a hint.
+ * - `confirmed`: the record is durable on the target.
+ * - `refused`: the target's record of this key is corrupt and awaits repair. Other hints may still succeed.
+ * - `outdated`: the target has collected tombstones that may be newer than the hint.
+ * - `unreachable`: the target didn't respond.
  */
 export type HintDelivery = 'confirmed' | 'refused' | 'outdated' | 'unreachable';
 
@@ -247,7 +249,8 @@ export class HintReplay implements BackgroundService {
     const nowMs = env.clock.monotonicMs();
     const rate = this.#rates.get(target) ?? new TokenBucket({ ratePerSecond: bytesPerSecond }, nowMs);
     this.#rates.set(target, rate);
-    // A hint's delay depends only on the size of earlier hints. Unlike in `RateLimiter`, its own size doesn't count.
+    // A hint's delay depends only on the size of earlier hints. This differs from `RateLimiter`, which would
+    // also count the hint's own size.
     const waitMs = rate.waitMs(nowMs);
     rate.charge(bytes, nowMs);
     if (waitMs > 0) await sleep(env.timers, waitMs, this.#tasks.signal);
@@ -264,7 +267,10 @@ export class HintReplay implements BackgroundService {
     this.#send(target, { ...hint, recordKey }, isReplica ? undefined : replicas, run);
   }
 
-  /** `replicas` receive the hint instead of the target if the target is no longer a replica of the key. */
+  /**
+   * Sends a hint. If the target is no longer a replica of the key, `replicas` lists the nodes that receive
+   * the hint instead.
+   */
   #send(target: NodeId, hint: Hint, replicas: readonly NodeId[] | undefined, run: Run): void {
     const bytes = bytesOf(hint);
     const { clock } = this.#deps.env;

@@ -3,8 +3,8 @@
  * acknowledged write, because such a hint may be the write's only copy. After the change, the new replicas might reject a hint that
  * was meant for a former replica, and a departing node's hints would be lost. `HintReplay` does the actual delivery.
  *
- * If this node's region loses its copies of a bucket, none of that bucket's hints may remain. The cleanup phase waits for those that
- * counted, and drops the others.
+ * If this node's region loses its copies of a bucket, none of that bucket's hints may remain. The cleanup
+ * phase waits for the hints that counted toward a write, and drops the rest.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
@@ -38,7 +38,7 @@ export class HintTransfer {
   readonly #passed = new Map<NodeId, HintOrder>();
   /** For each target, the creation time of the oldest hint that has been counted toward a write quorum since the last check. */
   readonly #counted = new Map<NodeId, number>();
-  /** The time at which the membership change started waiting for hints under the current cluster map. */
+  /** The time at which the membership change started waiting for hints. Each new cluster map resets it. */
   #sinceMicros: number | undefined;
   readonly #givenUp = new Set<NodeId>();
 
@@ -77,7 +77,10 @@ export class HintTransfer {
     return undefined;
   }
 
-  /** Returns the current time, or the time of the newest hint if the wall clock has stepped back since that hint was stored. */
+  /**
+   * Returns the current time or the time of the newest hint, whichever is later. A hint can be later if the
+   * wall clock has stepped back.
+   */
   async #latestMicros(): Promise<number> {
     const { hints, env } = this.#deps;
     let latest: HintOrder = { keptAtMicros: env.clock.wallMicros(), recordKey: new Uint8Array(0) };

@@ -2,9 +2,10 @@
  * Executes writes at ANY or with sloppy handoff when none of the key's replicas is up. This node assigns the dot under its own
  * epoch, and stores the version as a durable hint for every replica (Dynamo, section 4.6).
  *
- * This node isn't a replica of the key, so its hints are its only record of the dots that it has issued. Any of those hints may be
- * missing, because it was delivered or didn't fit. The node therefore reuses an epoch only if every target has the same hint and
- * that hint contains only this node's writes. Otherwise it opens a new epoch, at the cost of a longer vector clock.
+ * This node isn't a replica of the key, so its hints are its only record of the dots that it has issued. Any
+ * of those hints may be missing, because it was delivered or didn't fit. The node therefore reuses an epoch
+ * only under two conditions: every target must have the same hint, and that hint must contain only this
+ * node's writes. Otherwise it opens a new epoch, at the cost of a longer vector clock.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';

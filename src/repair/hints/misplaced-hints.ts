@@ -1,9 +1,9 @@
 /**
  * Decides when to scan an unavailable target's hints for misplaced hints. A hint is misplaced if its key has moved to other nodes.
  *
- * Keys move only when the cluster map changes. The scans can therefore stop once no misplaced hint remains and all writes that
- * started under earlier maps have ended. Scans for a lost member never stop, because the membership change also waits for new hints
- * to be delivered.
+ * Keys move only when the cluster map changes. The scans can therefore stop once two conditions are met: no
+ * misplaced hint remains, and all writes that started under earlier maps have ended. Scans for a lost member
+ * never stop, because the membership change also waits for new hints to be delivered.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';

@@ -57,8 +57,8 @@ export class RejectingTargets {
       if (!hints.targets().has(target) || !peers.isUp(target)) this.#pauses.delete(target);
     }
     for (const [target, { wasUp }] of this.#rejected) {
-      // Forget a target when it goes down, but not if it was already down. In that case, the rejections came from the new replicas
-      // that receive its misplaced hints.
+      // Forget a target that has gone down since its last replay. Keep a target that was already down,
+      // because those rejections came from the new replicas that receive its misplaced hints.
       if (!hints.targets().has(target) || (wasUp && !peers.isUp(target))) this.#rejected.delete(target);
     }
   }

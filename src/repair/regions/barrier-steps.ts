@@ -1,6 +1,6 @@
 /**
- * A member's part in a barrier (barrier.ts). A step can take much longer than a call, so it runs in the background while the
- * barrier's coordinator polls it. Each poll waits briefly for the step to complete.
+ * Runs this member's steps of a barrier (barrier.ts). A step can take much longer than a call, so it runs in
+ * the background while the barrier's coordinator polls it. Each poll waits briefly for the step to complete.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
@@ -39,7 +39,7 @@ interface Job {
   onDone: () => void;
   done: boolean;
   waitsFor: string;
-  /** The members that the job still needs. */
+  /** The members that the job is still waiting for. */
   needs: readonly NodeId[];
   keysRepaired: number;
 }
@@ -60,7 +60,7 @@ export class BarrierSteps implements BackgroundService {
   constructor(dependencies: BarrierStepsDependencies) {
     this.#deps = dependencies;
     this.#tasks = new TaskGroup(dependencies.env.timers, logFailure(dependencies.log, 'a barrier'));
-    // The coordinator starts over under the new map.
+    // End all jobs, because the barrier's coordinator starts over under the new map.
     dependencies.layout.onChange(() => this.#endAll());
   }
 
@@ -152,7 +152,8 @@ export class BarrierSteps implements BackgroundService {
       await Promise.all([...Map.groupBy(left, ({ peer }) => layout.regionOf(peer)).values()].map(inTurn));
       if (left.size > 0) await sleep(env.timers, retryMs, signal);
     }
-    // The promise is useless while this node rejects reads. It can still be rejecting them if the barrier skips a member.
+    // The barrier's guarantee is useless while this node rejects reads, so wait until its empty store has
+    // synced. The store may still be unsynced at this point if the barrier skips a member.
     job.waitsFor = 'syncing its empty store';
     while (emptyStore.unsynced.size > 0 && !signal.aborted) await sleep(env.timers, retryMs, signal);
     job.waitsFor = 'flushing its store';

@@ -2,9 +2,10 @@
  * The barrier for a planned failover. When it succeeds, every replica in the region durably holds every write to its keys that was
  * acknowledged before the barrier started.
  *
- * 1. It waits until no membership change is in progress, because a future replica owns nothing yet. It then notes the map version and
- *    every member's process.
- * 2. Every member delivers its hints that count toward acknowledged writes. Each such write is then on a replica.
+ * 1. The barrier waits until no membership change is in progress, because a future replica owns nothing yet.
+ *    The barrier then records the map version and the identity of each member's process.
+ * 2. Every member delivers its hints that count toward acknowledged writes. Each such write is then on a
+ *    replica.
  * 3. Every node in the region completes an exchange with each of its peers, and flushes.
  * 4. If the map has changed or a member has restarted, the barrier starts over.
  */
@@ -75,7 +76,10 @@ const retryMs = 200;
 /** The maximum number of members that a progress report describes. */
 const describedMax = 3;
 
-/** Returns the reason that the current map doesn't allow the barrier, and the request field that it concerns. */
+/**
+ * Checks whether the current map allows the barrier. If it doesn't, returns the reason and the request field
+ * that caused the problem.
+ */
 export function barrierProblem(
   layout: BarrierDependencies['layout'],
   { region, without }: BarrierRequest,
@@ -89,7 +93,8 @@ export function barrierProblem(
   const field = 'without_node_ids';
   const stranger = without.find((id) => !layout.isMember(id));
   if (stranger !== undefined) return { field, problem: `${JSON.stringify(stranger)} is not a member` };
-  // The buckets are checked after the change, which may be adding the region.
+  // Postpone the bucket checks until the membership change has finished, because that change may be adding
+  // the region.
   if (layout.step !== undefined) return undefined;
   const stored = [...layout.buckets.values()].filter(({ copies }) => copies?.[region] !== undefined);
   if (stored.length === 0) return { field: 'region', problem: `no bucket has copies in ${region}` };
@@ -132,11 +137,14 @@ class Barrier {
     keys_repaired: 0,
     restarts: 0,
   };
-  /** For each member that has work left in the current step, what it's doing. */
+  /** Describes the current activity of each member that hasn't completed the step. */
   readonly #waiting = new Map<NodeId, string>();
-  /** For each member that this node or another one can't reach, since when. */
+  /**
+   * The time at which each member was first found to be unreachable, either by this node or by another
+   * member.
+   */
   readonly #unreachableSinceMs = new Map<string, number>();
-  /** For each member, the members that its last poll showed to be unreachable. */
+  /** Maps each polled member to the members that were unreachable according to its last poll. */
   readonly #unreachableFrom = new Map<NodeId, readonly string[]>();
   #detail = '';
   #failure: OperationFailedError | undefined;
@@ -179,7 +187,7 @@ class Barrier {
     };
     Object.assign(this.#counters, totals);
     const attempt: Attempt = { mapVersion: layout.version, processes: new Map(), hasRestarted: false };
-    // The first reply to the drain notes each member's process.
+    // Each member's process is recorded from its first reply in the drain step.
     return (
       (await this.#step(attempt, BarrierStep_Step.STEP_DRAIN, members)) &&
       (await this.#step(attempt, BarrierStep_Step.STEP_SYNC, nodes)) &&
@@ -221,7 +229,7 @@ class Barrier {
     return false;
   }
 
-  /** Returns the member's progress, or a phrase that says why there is none. */
+  /** Returns the member's progress. If the poll fails, returns a short description of the failure. */
   async #poll(member: NodeId, call: BarrierStep, placedBy: number): Promise<BarrierProgress | string> {
     const { layout, peers, steps } = this.#deps;
     if (member === layout.self.id) return await steps.poll(call);

@@ -1,6 +1,7 @@
 /**
- * Tracks the hints that count toward acknowledged writes and that this node held at one moment. Such a hint may be a write's only
- * copy, so a barrier must wait until `HintReplay` has delivered it.
+ * Tracks the counted hints that this node held at a given moment. A counted hint is one that counts toward an
+ * acknowledged write. Such a hint may be a write's only copy, so a barrier must wait until `HintReplay` has
+ * delivered it.
  */
 
 import { equalBytes } from '../../core/bytes.ts';
@@ -27,7 +28,7 @@ export class CountedHints {
     this.#hints = hints;
   }
 
-  /** Notes the counted hints for the given targets. Rejects with EngineError. */
+  /** Starts tracking the existing counted hints for the given targets. Rejects with EngineError. */
   static async note(hints: Hints, targets: readonly NodeId[], signal: AbortSignal): Promise<CountedHints> {
     const counted = new CountedHints(hints);
     for (const target of targets) {
@@ -39,7 +40,7 @@ export class CountedHints {
     return counted;
   }
 
-  /** Returns the targets that have not received all of the noted hints. Rejects with EngineError. */
+  /** Returns the targets that have not received all of the tracked hints. Rejects with EngineError. */
   async undelivered(signal: AbortSignal): Promise<readonly NodeId[]> {
     for (const [target, remaining] of this.#remaining) {
       if (!(await this.#hasCounted(target, remaining, signal)) && !signal.aborted)

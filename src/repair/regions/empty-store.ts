@@ -1,9 +1,10 @@
 /**
- * Keeps a store that started empty from serving reads of multi-region buckets until it has synced. Otherwise, a region that restarts
- * with empty disks would report every key as absent at local levels. A new cluster looks exactly the same, so it waits too.
+ * Keeps a store that started empty from serving reads of multi-region buckets until it has synced. Otherwise,
+ * a region that restarts with empty disks would report every key as absent at local levels. The stores of a
+ * new cluster are indistinguishable from wiped stores, so they must sync too.
  *
- * The state is stored on disk, because a store that restarts halfway is no longer empty. Nothing happens, and nothing is stored,
- * unless the members span at least two regions.
+ * The sync state is stored on disk, because a store that restarts in the middle of the sync is no longer
+ * empty. This class does nothing and stores nothing unless the members span at least two regions.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
@@ -44,7 +45,10 @@ export class EmptyStore {
     this.update();
   }
 
-  /** While this is true, exchanges with this store prove nothing about its region. */
+  /**
+   * True while this store is syncing. During that time, an exchange with this store doesn't bound the
+   * replication lag behind its region.
+   */
   get isSyncing(): boolean {
     return this.#isSyncing;
   }
@@ -80,22 +84,23 @@ export class EmptyStore {
     return [...new Set(replicas)].filter((node) => node !== layout.self.id);
   }
 
-  /** Whether an exchange with the peer could bring this store closer to serving the class. */
+  /** Whether this store still needs an exchange with the peer for this owner class. */
   needs(peer: NodeId, ownerClass: OwnerClass): boolean {
     return (
       this.#unsynced.has(ownerClass) && (this.#deps.proofs.of(ownerClass).get(peer) ?? unproven) === unproven
     );
   }
 
-  /** Must be called after each new proof. */
+  /** Updates the sync state. Must be called whenever an exchange is added to `RegionProofs`. */
   update(): void {
     if (this.#isSynced) return;
     const { layout, proofs, states, onError } = this.#deps;
     if (!this.#isSyncing) {
       if (regionsOf(layout.members).length < 2) return;
       const state = states.syncState();
-      // A store that took part in adding the second region gets its state before any bucket spans regions. Any other store may have
-      // been running with an outdated configuration, where it and its empty peers didn't know that they had to sync.
+      // If a store was running when the second region was added, it saved its sync state before any bucket
+      // spanned regions. A store without a saved state may have been running with an outdated configuration.
+      // Under that configuration, neither the store nor its empty peers knew that they had to sync.
       const isOutdated = state === undefined && this.#sharedClasses().length > 0;
       if (isOutdated) proofs.clear();
       this.#isSynced = state === undefined ? !this.#wasEmpty && !isOutdated : state === 'synced';
@@ -107,7 +112,7 @@ export class EmptyStore {
     this.#unsynced = new Set(this.#sharedClasses().filter((ownerClass) => !proofs.isSynced(ownerClass)));
   }
 
-  /** Returns the classes of the ordinary buckets that span regions. */
+  /** Returns the owner classes of the non-linearizable buckets that span regions. */
   #sharedClasses(): readonly OwnerClass[] {
     const { layout } = this.#deps;
     // Linearizable buckets have their own rules for empty stores (core/cluster-map/voting-stores.ts).
@@ -118,7 +123,10 @@ export class EmptyStore {
     return [...new Set(shared.flatMap(({ name }) => layout.ownerClassOf(name) ?? []))];
   }
 
-  /** Ends the sync permanently. No class may be unsynced, and the current map must be known to be recent. Rejects with EngineError. */
+  /**
+   * Ends the sync permanently. The caller must first check that every class is synced and that the current
+   * map is recent. Rejects with EngineError.
+   */
   finish(): Promise<void> {
     this.#isSynced = true;
     this.#isSyncing = false;

@@ -1,4 +1,7 @@
-/** Adds the rules for regions to the handlers of reads and exchanges, and adds the barrier's handler. */
+/**
+ * Wraps the read and exchange handlers so that they enforce the rules for regions. Also adds the handler for
+ * barrier steps.
+ */
 
 import { ReplicaError_Kind } from '../../gen/kindred/peer/v1/peer.ts';
 import { type ReplyBody, replicaError } from '../../peer-link/peer-calls.ts';

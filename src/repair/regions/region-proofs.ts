@@ -1,6 +1,7 @@
 /**
- * Keeps this node's successful exchanges in a cluster with regions, and reports what they prove (core/repair/region-proofs.ts). The
- * times come from the monotonic clock, so the proofs don't survive a restart.
+ * Records this node's successful exchanges in a cluster with regions. Each exchange serves as a proof that
+ * bounds the replication lag (core/repair/region-proofs.ts). The times come from the monotonic clock, so the
+ * proofs don't survive a restart.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
@@ -38,7 +39,10 @@ export class RegionProofs {
   #buckets: ReadonlyMap<string, PlacedBucket<OwnerClass>>;
   /** The distinct replica sets of this node's partitions under the current map. */
   readonly #replicaSets = new Map<OwnerClass, readonly RegionReplicas[]>();
-  /** The monotonic time of startup or of the last map that changed any replicas. */
+  /**
+   * The monotonic time of the last map change that affected replica placement. Initially, it is the startup
+   * time.
+   */
   #resetAtMs: number;
 
   constructor(layout: RegionLayout, clock: Clock) {
@@ -55,12 +59,15 @@ export class RegionProofs {
     });
   }
 
-  /** How long an infinite lag has been infinite. */
+  /** If no bound on a lag has been proven yet, this is how long the node has been waiting for one. */
   get unprovenMs(): number {
     return this.#clock.monotonicMs() - this.#resetAtMs;
   }
 
-  /** Records an exchange that ran under the current map. Everything that it brought must be on disk. */
+  /**
+   * Records an exchange that ran under the current map. All records that this node received in the exchange
+   * must already be on disk.
+   */
   add(peer: NodeId, ownerClass: OwnerClass, startedMs: number, isPeerSyncing: boolean): void {
     const proofs = this.of(ownerClass);
     const sinceMs = Math.max(proofs.get(peer) ?? unproven, isPeerSyncing ? unproven : startedMs);
@@ -113,7 +120,7 @@ export class RegionProofs {
   #placedBuckets(): ReadonlyMap<string, PlacedBucket<OwnerClass>> {
     const { region, classes, placementFor } = this.#layout;
     if (region === undefined) return new Map();
-    // The layout reuses a placement for as long as its members and copies stay the same.
+    // The layout reuses a placement for as long as the placement's members and copy counts stay the same.
     return new Map(
       [...classes].map(([name, ownerClass]) => [name, { ownerClass, replicas: placementFor(ownerClass) }]),
     );

@@ -106,8 +106,9 @@ export class StoreSync implements BackgroundService {
   }
 
   /**
-   * An empty store starts with the map from its configuration, under which it may have nothing to sync. That map is recent if a member
-   * with a synced store uses it too, or if all members do.
+   * Checks that this node's map is recent. An empty store starts with the map from its configuration, and
+   * under that map it may appear to have nothing to sync. The map counts as recent if a member with a synced
+   * store uses it too. It also counts as recent if all members use it.
    */
   async #isMapRecent(): Promise<boolean> {
     const { layout, peers } = this.#deps;

@@ -31,8 +31,8 @@ export interface CollectionServices<Place> {
   /** `place` throws MalformedError for a key of an unknown bucket. */
   readonly records: { place(recordKey: Uint8Array): Place };
   /**
-   * Asks the leader of a linearizable key to collect the key's tombstone if possible, or to delete the key if its value has
-   * expired. Rejects with EngineError.
+   * Asks the leader of a linearizable key to clean up the key. The leader collects a tombstone if possible,
+   * and deletes a value that has expired. Rejects with EngineError.
    */
   readonly collectLinearizable: (place: Place, isForgettable: boolean) => Promise<void>;
 }

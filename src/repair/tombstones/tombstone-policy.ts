@@ -47,7 +47,10 @@ export interface TombstonePolicyDependencies {
   readonly wallMicros: () => number;
   /** Returns the running time of this node's store: its total uptime across restarts. */
   readonly runningMs: () => number;
-  /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
+  /**
+   * Called with background storage errors. The callback doesn't need to stop the node, because the store's
+   * error listeners do that.
+   */
   readonly onError: (error: unknown) => void;
 }
 
@@ -65,8 +68,9 @@ export type TombstoneState =
   /** At least one of the record's versions never expires, so there is nothing to collect. */
   | { readonly kind: 'alive' }
   /**
-   * The record can't be collected yet. `overdue` is true if this node has held the record for twice the grace period under the
-   * current placement, and some replica hasn't synced with this node since the record arrived.
+   * The record can't be collected yet. `overdue` is true if both of these conditions hold:
+   * - This node has held the record for twice the grace period under the current placement.
+   * - Some replica hasn't synced with this node since the record arrived.
    */
   | { readonly kind: 'waiting'; readonly overdue: boolean }
   | { readonly kind: 'collectable' }
@@ -149,8 +153,9 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether key listings must omit the record. This is true if it was deleted or expired more than a grace period ago and every
-   * other replica has received it. Omitting it makes the listings match, whether or not a replica has garbage-collected it yet.
+   * Whether key listings must omit the record. To be omitted, the record must have been deleted or have
+   * expired more than a grace period ago. Every other replica must also have received it. Omitting the record
+   * makes the listings match, whether or not a replica has garbage-collected it yet.
    */
   isAged(recordKey: Uint8Array, record: Uint8Array): boolean {
     if (this.#areOwnersChanging) return false;
@@ -277,9 +282,10 @@ export class TombstonePolicy {
   }
 
   /**
-   * Whether the tombstone must be kept because it supersedes a write that another store may still hold in an undelivered hint. This
-   * happens when no replica is reachable and another node accepts a write at consistency level ANY. Ordinary writes by the key's
-   * former replicas are indistinguishable from such writes, so their tombstones are also kept until the membership change ends.
+   * Whether the tombstone supersedes a write that another store may still hold in an undelivered hint. Such a
+   * tombstone must be kept. These hints are created when no replica is reachable and another node accepts a
+   * write at consistency level ANY. Ordinary writes by the key's former replicas are indistinguishable from
+   * such writes, so their tombstones are also kept until the membership change ends.
    */
   #isKnownElsewhere(place: CheckedPlace, record: Uint8Array): boolean {
     const { exchanges, layout } = this.#deps;
