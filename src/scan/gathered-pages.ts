@@ -54,7 +54,8 @@ export class GatheredPages implements PageClient {
     const partitions = wanted.map((page) => page.request.partition);
     const response = await this.#replica.read({ ...alike, partitions }, placedBy);
     if (response.kind === 'failed') {
-      // An unreadable block in one partition must not count against this replica in the other partitions.
+      // After a storage error, retry each partition separately. An unreadable block in one partition must not
+      // make this replica fail for the others.
       if (response.reason === 'storage-failed' && wanted.length > 1)
         for (const page of wanted) void this.#ask([page]);
       else for (const { answered: responded } of wanted) responded(response);

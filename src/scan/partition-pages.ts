@@ -76,7 +76,7 @@ export interface PartitionPagesDependencies {
   /** Returns the partition's Merkle root, or `undefined` if the tree may not match the disk. */
   readonly hashOf: (ownerClass: OwnerClass, partition: PartitionId) => string | undefined;
   readonly throttle: Throttle;
-  /** Whether the store started empty and may not serve reads of the class yet. */
+  /** Returns true if the store started empty and can't serve reads for the owner class yet. */
   readonly isSyncing: (ownerClass: OwnerClass) => boolean;
 }
 
@@ -121,7 +121,7 @@ export class PartitionPages {
     this.#deps = dependencies;
   }
 
-  /** If this is true, the class must not be read. */
+  /** Returns true if the store is still syncing the owner class. Callers must not read that class. */
   isSyncing(ownerClass: OwnerClass): boolean {
     return this.#deps.isSyncing(ownerClass);
   }

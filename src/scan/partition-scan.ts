@@ -207,7 +207,8 @@ export class PartitionScan<Read> {
         this.#failures.set(replica, response.reason);
         if (response.isUnsupported === true) this.#unsupported.add(replica);
       } else if (hasCorruptRecord(response.page) && !this.#failures.has(replica)) {
-        // Prefer another replica. If the scan can't do without this one, a later attempt accepts its page.
+        // Prefer another replica. If no other replica is available, a later attempt accepts this replica's
+        // page.
         this.#failures.set(replica, 'record-damaged');
       } else pages.push(response.page);
     }
@@ -276,7 +277,10 @@ export class PartitionScan<Read> {
   }
 }
 
-/** The corrupt bytes may be in the key. The page then lacks the real key, even if the replica's Merkle root includes it. */
+/**
+ * Returns true if the page has a corrupt record. If the corruption is in the key, the real key is missing
+ * from the page, even though the replica's Merkle root may include it.
+ */
 function hasCorruptRecord({ records }: PartitionPage): boolean {
   return records.some(({ digest }) => digest === undefined);
 }

@@ -48,8 +48,9 @@ const fewKeys = 128;
 const groupRecordsMax = 128;
 
 /**
- * The first page is no larger than the scan's limit. Replicas that differ also list tombstones and expired keys, so a full page may
- * not satisfy the caller. The page size then grows by this factor.
+ * The factor by which the page size grows each time a partition needs another page. The first page is no
+ * larger than the scan's limit. That may not be enough, because replicas that differ also list tombstones
+ * and expired keys.
  */
 const pageGrowth = 8;
 
