@@ -27,7 +27,10 @@ export interface DataStoreDependencies {
   readonly quarantine?: Quarantine;
 }
 
-/** A record's engine key starts with its prefix and its partition. */
+/**
+ * The offset of the record key within an engine key. It follows the prefix byte and the 2-byte partition
+ * number.
+ */
 const recordKeyOffset = 3;
 
 export interface DataStoreOptions extends IdentityOptions {
@@ -52,7 +55,7 @@ export interface DataStore {
   readonly tailDropped: boolean;
   /** The number of keys that a `StaleReadRepair` rewrote at startup, or `undefined` if none ran. */
   readonly misorderedKeys: number | undefined;
-  /** The first write error. After it, no write is stored or acknowledged. */
+  /** The first write error. Once it is set, no further write is stored or acknowledged. */
   readonly failure: EngineError | undefined;
   readonly queuedBytes: number;
   onFailure(listener: (error: EngineError) => void): void;
@@ -60,7 +63,10 @@ export interface DataStore {
   written(): Promise<void>;
   /** Makes all previously queued operations durable, including unsynced ones. Rejects with EngineError. */
   flush(): Promise<void>;
-  /** Removes the deleted large values of these buckets' records and hints from the disk. See `StorageEngine.purgeValues`. */
+  /**
+   * Erases these buckets' deleted large values from the disk, for both records and hints. See
+   * `StorageEngine.purgeValues`.
+   */
   purgeValues(buckets: readonly string[], signal: AbortSignal): Promise<void>;
   sizeBytes(): Promise<number>;
   /** Drains the queue, rejects later writes, records a clean shutdown and unlocks the directory. */
@@ -130,7 +136,8 @@ async function openStores(
   const tombstones = await openTombstoneStore(shared);
   const trees = new TreeStore(shared);
   if (engine.staleReadRepair !== undefined) {
-    // A record that was built on a stale read may lack dots that this store has issued, and its write left a wrong hash in the tree.
+    // A write that was based on a stale read can cause two problems. Its record may lack dots that this store
+    // has issued, and the Merkle tree may contain a wrong hash.
     await identity.epochs.raiseFloor();
     await trees.removeAll();
     await engine.staleReadRepair.finish();

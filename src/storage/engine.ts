@@ -40,11 +40,17 @@ export interface DirectoryMark {
   settle(): Promise<void>;
 }
 
-/** The engine's repair of a store in which an earlier release may have read overwritten values. */
+/**
+ * A repair that the engine ran at startup. The repair is needed because an earlier release may have read
+ * overwritten values from this store.
+ */
 export interface StaleReadRepair {
   /** The number of keys that the engine rewrote. Compactions erase the evidence, so 0 doesn't prove that no read was stale. */
   readonly keys: number;
-  /** Call this once nothing on disk depends on those reads. Until then, every start repeats the repair. Rejects with EngineError. */
+  /**
+   * Marks the repair as complete. Call this once no data on disk depends on the stale reads. Until then,
+   * every start repeats the repair. Rejects with EngineError.
+   */
   finish(): Promise<void>;
 }
 
@@ -85,8 +91,9 @@ export interface StorageEngine {
    */
   enableValueFiles?(): number;
   /**
-   * Rewrites every value file that holds a value of a key for which `isGone` is true, so that the deleted values of those keys leave
-   * the disk. Stops early if `signal` is aborted. Rejects with EngineError. Absent if the engine has no value files.
+   * Erases the deleted values of the keys that match `isGone`, by rewriting every value file that holds such
+   * a value. Stops early if `signal` is aborted. Rejects with EngineError. This method is absent if the
+   * engine has no value files.
    */
   purgeValues?(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void>;
   /** Returns the approximate size on disk (or in memory). */

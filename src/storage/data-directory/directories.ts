@@ -3,7 +3,10 @@ import { open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { engineError } from '../engines/engine-failure.ts';
 
-/** Unlike `existsSync`, this throws EngineError if the disk fails, so that existing data is never taken to be absent. */
+/**
+ * Unlike `existsSync`, this throws EngineError if the disk fails, so that a disk error is never mistaken for
+ * missing data.
+ */
 export function pathExists(path: string): boolean {
   try {
     accessSync(path);

@@ -1,6 +1,7 @@
 /**
- * Restricts a data directory to one process. The kernel releases a POSIX record lock however the process exits, so a kill -9 leaves
- * no stale lock. Node can't take such a lock, but LevelDB does, so both engines lock by opening an empty LevelDB database.
+ * Restricts a data directory to one process. The kernel releases a POSIX record lock no matter how the
+ * process exits, so a kill -9 leaves no stale lock. Node can't take such a lock, but LevelDB does, so both
+ * engines lock by opening an empty LevelDB database.
  */
 
 import { readFile, rm, writeFile } from 'node:fs/promises';

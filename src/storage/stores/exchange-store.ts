@@ -155,7 +155,10 @@ export class ExchangeStore {
     return this.#put(key, replicaIds, true);
   }
 
-  /** Returns the state of a store that started empty, if it has one. A corrupt entry counts as `syncing`. Throws EngineError. */
+  /**
+   * Returns the store's sync state, or `undefined` if none has been saved. A corrupt entry counts as
+   * `syncing`. Throws EngineError.
+   */
   syncState(): SyncState | undefined {
     const { engine, crc32 } = this.#deps;
     const key = Uint8Array.of(prefix, syncKind);

@@ -58,7 +58,10 @@ export interface HintKeeping {
   readonly unsent: boolean;
   /** True to fsync the hint. Otherwise it survives a process crash but not a power failure. */
   readonly sync: boolean;
-  /** Set if the target is in another region. The hints for all targets that match share one limit (`remoteShare`). */
+  /**
+   * This predicate is set only if the target is in another region. All targets that match the predicate share
+   * one size limit for their hints (`remoteShare`).
+   */
   readonly isRemote?: ((target: NodeId) => boolean) | undefined;
 }
 

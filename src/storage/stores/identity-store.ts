@@ -1,7 +1,7 @@
 /**
- * A store's identity: its format, cluster, node, partition count, layout, replica ID, epochs, clock watermark and shutdown state.
- * The identity lives inside the store, so a copied, emptied or restored directory can't pass for the original. See
- * identity-format.ts for the encoding.
+ * A store's identity: its format, cluster, node, partition count, layout, replica ID, epochs, clock watermark
+ * and shutdown state. The identity lives inside the store, so a copied, emptied or restored directory can't
+ * be mistaken for the original. See identity-format.ts for the encoding.
  *
  * A corrupt or missing value is fatal. Writing a new identity over old data would make the replica issue the same dots again.
  */
@@ -301,7 +301,10 @@ export class IdentityStore {
     return this.#format;
   }
 
-  /** The newest format that may be written, because no member can run a release that doesn't read it. */
+  /**
+   * The newest format that may be written. Every member can read this format and can't be downgraded below
+   * it.
+   */
   get writtenFormat(): number {
     return this.#writtenFormat;
   }
@@ -314,11 +317,14 @@ export class IdentityStore {
     for (const listener of this.#formatListeners) listener(format);
   }
 
-  /** Makes releases that can't read this format reject the directory. Peers don't adopt the format, because `format` is unchanged. */
+  /**
+   * Records a format that affects only this directory. Releases that can't read the format will then reject
+   * the directory. Peers don't adopt the format, because `this.format` doesn't change.
+   */
   adoptLocalFormat(format: number): void {
     if (format <= this.#localFormat) return;
     this.#localFormat = format;
-    // If this fails, the writes that are queued after it fail, too.
+    // The error can be ignored here, because all later writes fail too.
     this.#storeFormat().catch(() => undefined);
   }
 

@@ -8,7 +8,8 @@
  *   0x09, generation (4 bytes), key          -> `after`, `upTo` and the time of each of the key's gaps
  *   0x09, generation (4 bytes), key, ID hash -> the request's body checksum, version number and optional `keptAt`
  *
- * Numbers are big-endian in engine keys and varints in values. Times are running times.
+ * Numbers are big-endian in engine keys and varints in values. Times are measured in the store's total
+ * uptime.
  */
 
 import { ByteReader, ByteWriter, varintLength } from '../../core/binary.ts';
@@ -48,18 +49,24 @@ const stateKey = Buffer.of(prefix);
 const allEntries = { from: generationKey(0), to: Uint8Array.of(prefix + 1) };
 const bucketOffset = 5;
 const noId = new Uint8Array(0);
-/** Beyond this number, a key's two oldest gaps are merged. */
+/** The maximum number of gaps per key. If a key has more, its two oldest gaps are merged. */
 const gapsMax = 32;
-/** The entry count is saved this often. A count that is too low after a restart only makes the generation last longer. */
+/**
+ * The entry count is saved each time this many entries have been added. A count that is too low after a
+ * restart only makes the generation last longer.
+ */
 const saveEveryEntries = 1_024;
 const pageEntries = 1_024;
 
-/** A generation ends once it has `generationEntries` entries and is older than the retry window. Rejects with EngineError. */
+/**
+ * Opens the request store. A generation ends once it has `generationEntries` entries and is older than the
+ * retry window. Rejects with EngineError.
+ */
 export async function openRequestStore(
   deps: RequestStoreDependencies,
   generationEntries = 1_000_000,
 ): Promise<RequestStore> {
-  // The entries are the authority on the generation, because the saved state may be corrupt.
+  // Derive the current generation from the entries, because the saved state may be corrupt.
   let generation = 0;
   for await (const [key] of deps.engine.entries({ ...allEntries, reverse: true, limit: 1, keysOnly: true }))
     generation = Buffer.from(key).readUInt32BE(1);
@@ -69,7 +76,7 @@ export async function openRequestStore(
 export class RequestStore {
   readonly #deps: RequestStoreDependencies;
   readonly #generationEntries: number;
-  /** The entries that the engine doesn't have yet. */
+  /** The entries that are queued but haven't been written to the engine yet. */
   readonly #queued = new Map<string, QueuedEntry>();
   // A failed write needs no handling here, because the store then rejects all further operations.
   readonly #writes = new SharedWait<QueuedEntry>((entry) => {
@@ -104,14 +111,20 @@ export class RequestStore {
     return this.#find(place, id) !== undefined;
   }
 
-  /** `stamp` is the key's current version number. Throws EngineError. */
+  /**
+   * Looks up a request in the key's history. `stamp` is the key's current version number. Throws EngineError.
+   */
   lookUp(place: Place, id: Uint8Array, stamp: number): HistoryLookup {
     const entry = this.#find(place, id);
     if (entry === 'damaged') return unreadableHistory;
     return { found: entry && requestOf(entry), gaps: this.gaps(place, stamp) };
   }
 
-  /** Replaces a corrupt list with one gap up to `stamp`, the key's current version number, so that it expires. Throws EngineError. */
+  /**
+   * Returns the gaps in the key's history. If the stored list is corrupt, it is replaced with a single gap
+   * that ends at `stamp`, the key's current version number. That gap then expires like any other. Throws
+   * EngineError.
+   */
   gaps(place: Place, stamp: number): HistoryGap[] {
     const nowMs = this.#deps.running.now();
     let gaps = this.#gapsOf(place);
@@ -122,7 +135,10 @@ export class RequestStore {
     return gaps.map(([after, upTo, atMs]) => ({ after, upTo, isExpired: atMs < nowMs - retryWindowMs }));
   }
 
-  /** Lists a key's requests. `after` is empty, or the previous page's `next`. A corrupt entry has version number 0. */
+  /**
+   * Lists a key's requests. For the first page, `after` is empty. For later pages, it is the previous page's
+   * `next`. A corrupt entry has version number 0.
+   */
   async page(place: Place, after: Uint8Array): Promise<{ entries: HistoryEntry[]; next?: Uint8Array }> {
     await this.#lastWrite;
     const entries: HistoryEntry[] = [];
@@ -143,7 +159,10 @@ export class RequestStore {
     return { entries };
   }
 
-  /** Stores another acceptor's entries, unless the local ones say more. Resolves when they are durable. */
+  /**
+   * Stores another acceptor's entries, except where the local entry is at least as recent. Resolves when the
+   * entries are durable.
+   */
   async adopt(place: Place, entries: readonly HistoryEntry[]): Promise<void> {
     for (const { id, body, stamp, keptAt } of entries) {
       const numbers = this.#find(place, id);
@@ -164,7 +183,7 @@ export class RequestStore {
       if (gap === undefined) return [[after, upTo, atMs]];
       return uncovered.flatMap((other) => overlap(gap, other)).map((part) => [part.after, part.upTo, atMs]);
     });
-    // One empty gap remains, because the entries before it may still have been discarded.
+    // Keep one empty gap as a marker, because entries before that point may still have been discarded.
     const end = Math.max(0, ...filled.map(({ upTo }) => upTo), ...left.map(([, upTo]) => upTo));
     this.#putGaps(place, [...distinctGaps(left), [end, end, 0]]);
   }
@@ -184,7 +203,10 @@ export class RequestStore {
     return this.#remove(allEntries, matches, signal);
   }
 
-  /** Like `forget`, for a deleted bucket. A new bucket with the same name must not replay its requests. */
+  /**
+   * Like `forget`, but for a deleted bucket. A new bucket with the same name must not treat the old bucket's
+   * requests as already applied.
+   */
   async forgetBucket(bucket: string, signal?: AbortSignal): Promise<void> {
     for (const generation of new Set([Math.max(0, this.#generation - 1), this.#generation])) {
       const bound = (end: number): Uint8Array =>
@@ -271,7 +293,10 @@ export class RequestStore {
     this.#writes.add(this.#lastWrite, entry);
   }
 
-  /** Works in pages, so that it neither delays other writes nor keeps an iterator open. */
+  /**
+   * Deletes the matching entries one page at a time, to avoid delaying other writes or keeping an iterator
+   * open.
+   */
   async #remove(range: KeyRange, matches: (key: Uint8Array) => boolean, signal?: AbortSignal): Promise<void> {
     const { engine, commit } = this.#deps;
     let { from } = range;
@@ -288,7 +313,9 @@ export class RequestStore {
   }
 }
 
-/** Drops the gaps that are empty, or that lie within another gap that expires no earlier. */
+/**
+ * Drops empty and redundant gaps. A gap is redundant if another gap contains it and lasts at least as long.
+ */
 function distinctGaps(gaps: readonly StoredGap[]): StoredGap[] {
   const covers = ([after, upTo, atMs]: StoredGap, other: StoredGap): boolean =>
     after <= other[0] && upTo >= other[1] && atMs >= other[2];

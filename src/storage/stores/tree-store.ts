@@ -21,7 +21,7 @@ export interface TreeStoreDependencies {
   readonly commit: GroupCommit;
 }
 
-/** The stored trees of one partition, in ascending order of replication factor. */
+/** The stored trees of one partition, in ascending order of owner class. */
 export interface StoredTrees {
   readonly partition: PartitionId;
   /** `undefined` if the entry is corrupt, is in another format, or used different rules to assign records to trees. */

@@ -220,7 +220,8 @@ class LargeValueEngine implements StorageEngine {
   async purgeValues(isGone: (key: Uint8Array) => boolean, signal: AbortSignal): Promise<void> {
     this.#state.check();
     try {
-      // Seal with no write in flight, or a value could look unused only because its pointer hasn't been written yet.
+      // Seal the file only while no write is in flight. Otherwise, a value could appear unused because its
+      // pointer hasn't been written yet.
       await this.#collection.purge(() => this.#gate.alone(() => this.#files.seal()), isGone, signal);
     } catch (cause) {
       throw this.#state.fail(cause, 'writing to');

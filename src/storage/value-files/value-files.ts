@@ -107,7 +107,7 @@ export class ValueFiles {
     return places;
   }
 
-  /** Makes the current file complete, so that the next append starts a new one. No append may be in flight. */
+  /** Closes the current file, so that the next append starts a new one. No append may be in flight. */
   async seal(): Promise<void> {
     const current = this.#current;
     this.#current = undefined;

@@ -1,7 +1,8 @@
 /**
- * The pointer that the LSM stores in place of a large value: the file number (4 bytes), offset (6), length (4), and the inverted
- * CRC-32 of the engine key and those fields (4), all big-endian. The inversion distinguishes a pointer from a value that
- * `sealValue` produced. This format must not change.
+ * The pointer that the LSM stores in place of a large value. Its big-endian fields are the file number (4
+ * bytes), offset (6), length (4) and checksum (4). The checksum is the inverted CRC-32 of the engine key and
+ * the other fields. The inversion distinguishes a pointer from a value that `sealValue` produced. This format
+ * must not change.
  */
 
 import { crc32 } from '../../env/crc32.ts';

@@ -1,8 +1,10 @@
 /**
- * Verifies an LMDB file before LMDB maps it. LMDB has no checksums and trusts every page number, offset and length, so one flipped
- * bit can crash the process, misdirect a search or allocate a page twice. This check verifies that the meta pages agree, the pages
- * of both trees are well-formed, keys are sorted, counters match, and no page is used twice or is both free and used. The value
- * checksums catch any bit flips that preserve the key order. Format: mdb.c of LMDB 0.9.90 (data version 2), as shipped in lmdb-js.
+ * Verifies an LMDB file before LMDB maps it. LMDB has no checksums and trusts every page number, offset and
+ * length, so one flipped bit can crash the process, misdirect a search or allocate a page twice. This check
+ * verifies that the meta pages agree and that the pages of both trees are well-formed. It also verifies the
+ * key order and the counters. No page may be used twice, or be both free and in use. The value checksums
+ * catch any bit flips that preserve the key order. Format: mdb.c of LMDB 0.9.90 (data version 2), as shipped
+ * in lmdb-js.
  */
 
 import { readSync } from 'node:fs';
@@ -48,7 +50,8 @@ export async function checkBtreeFile(path: string, options: { readonly pages: bo
   const file = await open(path, 'r');
   try {
     const { size } = await file.stat();
-    // A power failure during the first start can leave a file of zeros. If the file is empty, LMDB initializes it again.
+    // A power failure during the first start can leave a file of zeros. Truncate such a file, so that LMDB
+    // initializes it again.
     if (size <= newFileBytesMax && (await file.readFile()).every((byte) => byte === 0)) await truncate(path);
     else await new BtreeCheck(file, path).run(options.pages);
   } finally {

@@ -195,8 +195,9 @@ class BtreeEngine implements StorageEngine {
   }
 
   /**
-   * Throws unless `last`, the key at which a cursor stopped, really is the end of the range. A corrupt page can yield an empty key,
-   * which lmdb-js reports as the end. The end is real if the next key is outside the range, or if the store has no further key.
+   * Verifies that a cursor that stopped at the key `last` really reached the end of the range, and throws if
+   * it didn't. A corrupt page can yield an empty key, which lmdb-js mistakes for the end. The end is real if
+   * the next key is outside the range, or if the store has no further key.
    */
   #checkEnd(range: KeyRange, last: Uint8Array | undefined, transaction: Transaction): void {
     const { from, to, reverse = false } = range;

@@ -19,7 +19,8 @@ export function withBriefSnapshot<Result>(
   start: (snapshot: Snapshot) => Result,
 ): Result {
   const snapshot = level.snapshot();
-  // With reference counting, the library would delay the release or reject the iterator's reads.
+  // Disable the snapshot's reference counting. Otherwise, the library would delay the release or reject the
+  // iterator's reads.
   snapshot.ref = snapshot.unref = () => undefined;
   try {
     return start(snapshot);

@@ -74,7 +74,8 @@ export async function checkLsmFiles(
       table.length === bytes ? tableCorruption(table) : `${table.length} bytes long instead of ${bytes}`;
     if (corruption !== undefined) throw corruptError(join(folder, name), corruption);
   }
-  // LevelDB rejects a manifest whose last edit has an unwritten page. All files from before that edit exist, so it can be dropped.
+  // LevelDB rejects a manifest whose last edit has an unwritten page. It's safe to drop that edit, because
+  // all the files from before the edit still exist.
   if (manifest.state !== 'whole') await truncate(join(folder, current), manifest.end);
   logs.sort((a, b) => a.number - b.number);
   return { tables: [...live.tables.values()], isNew: false, tailDropped, logs };

@@ -1,7 +1,8 @@
 /**
- * Reads a range from LevelDB without overlooking errors. A LevelDB iterator steps over a block that it can't read, so it omits the
- * keys in that block or returns older versions of them. The iterator remembers the error, but classic-level reports it only at the
- * end of the range. Before any entry is released, this class therefore moves to the end of the range, and later moves back.
+ * Reads a range from LevelDB without overlooking errors. A LevelDB iterator steps over a block that it can't
+ * read, so it omits the keys in that block or returns older versions of them. The iterator remembers the
+ * error, but classic-level reports it only at the end of the range. Before it returns any entry, this class
+ * therefore seeks to the end of the range to check for an error. It seeks back before it reads more.
  */
 
 import type { ClassicLevel, Iterator } from 'classic-level';
@@ -13,13 +14,17 @@ type Entry = readonly [Uint8Array, Uint8Array];
 
 /** The size limit for a page of entries. LevelDB ends a page early once it reaches this size. */
 const pageBytes = 64 * 1024;
-/** The limits on reading ahead. A check costs three seeks, so a long iteration checks several pages at once. */
+/**
+ * The limits on how much is read between error checks. A check costs three seeks, so a long iteration checks
+ * several pages at once.
+ */
 const uncheckedEntriesMax = 2048;
 const uncheckedBytesMax = 4 * pageBytes;
 
 /**
- * The engine stores this key, which sorts after every range. To leave a range, the library seeks to the database's last live key on
- * the main thread. Without this key, each check could have to step over millions of deletions.
+ * The engine stores this key, which sorts after every range. When a seek goes outside an iterator's range,
+ * the library moves to the database's last live key on the main thread. Without this key, each check could
+ * have to step over millions of deletions.
  */
 export const sentinelKey: Uint8Array = Uint8Array.of(0xff, 0xff, 0xff, 0xff);
 
@@ -36,14 +41,18 @@ export class LsmIterator {
     const { from, to, keysOnly = false, reverse = false } = range;
     // If the values aren't needed, the cheapest option is to have them returned as empty strings.
     const what = keysOnly ? { values: false, valueEncoding: 'utf8' } : { values: true };
-    // Don't pass a limit. Once the library reaches it, the library stops calling LevelDB and so reports no error.
+    // Don't pass a limit. After reaching the limit, the library would stop calling LevelDB and would never
+    // report an error.
     this.#iterator = withBriefSnapshot(level, (snapshot) =>
       level.iterator({ ...what, gte: from, lt: to, reverse, highWaterMarkBytes: pageBytes, snapshot }),
     );
     this.#outsideRange = to;
   }
 
-  /** Returns up to `size` entries, or none at the end of the range. They may be wrong until they have passed through `checked`. */
+  /**
+   * Returns up to `size` entries, or none at the end of the range. Don't rely on the entries until `checked`
+   * has verified them.
+   */
   async nextPage(size: number): Promise<readonly Entry[]> {
     const target = this.#mustSeek ? this.#position : undefined;
     this.#mustSeek = false;
@@ -72,8 +81,9 @@ export class LsmIterator {
   }
 
   /**
-   * Holds back `results`, which are made from this iterator's pages, until LevelDB has confirmed that it skipped nothing. The first
-   * check comes after `expected` entries. Closes the iterator at the end.
+   * Buffers `results`, and yields them only after LevelDB has confirmed that it skipped no entries. The
+   * results must be derived from this iterator's pages. The first check runs after `expected` entries. The
+   * iterator is closed at the end.
    */
   async *checked<Result>(results: AsyncIterable<Result>, expected: number): AsyncIterable<Result> {
     const held: Result[] = [];

@@ -26,11 +26,11 @@ export async function completeRecovery(
   level: ClassicLevel<Uint8Array, Uint8Array>,
   logs: readonly LoggedBatches[],
 ): Promise<void> {
-  // A diagnostic log that can't be read confirms nothing.
+  // If the diagnostic log can't be read, assume that the recovery was incomplete.
   const report = await readFile(join(level.location, 'LOG'), 'latin1').catch(() => '');
   const isEachFound = logs.every(({ number }) => report.includes(`Recovering log #${number}\n`));
   if (isEachFound && !/ignoring error/i.test(report)) return;
-  // Use one batch, or a crash could leave an older write on top of a newer one.
+  // Use a single batch. Otherwise, a crash during the replay could leave a key with an older value.
   const replay = level.batch();
   for (const batch of logs.flatMap(({ batches }) => batches)) {
     for (const [key, value] of operationsIn(batch)) {

@@ -86,7 +86,8 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
   let level: ClassicLevel<Uint8Array, Uint8Array> | undefined;
   try {
     const folder = join(path, 'lsm');
-    // Create the value directory first, or an interrupted first start would look like an earlier release's data directory.
+    // Create the value directory first. Otherwise, an interrupted first start would look like an earlier
+    // release's data directory.
     if (!pathExists(folder)) makeDirectory(valueFolder);
     const files = await checkLsmFiles(folder, { tables: options.integrityCheck !== 'quick' });
     const rewrites = await planRepair(folder, files);
@@ -95,7 +96,8 @@ async function openLevel(options: LsmOptions, valueFolder: string): Promise<LsmE
     const mark = await readDirectoryMark(path);
     level = new ClassicLevel<Uint8Array, Uint8Array>(folder, {
       ...binary,
-      // LevelDB takes any error in looking up CURRENT to mean that there is no store, and would then delete all tables.
+      // Enable this option only for a new store. LevelDB treats any error in looking up CURRENT as a missing
+      // store, and would then delete all tables.
       createIfMissing: files.isNew,
       // The size is randomized because flushing the buffer to a table delays writes. With equal sizes, all replicas of a key would
       // stall together and no quorum could respond.

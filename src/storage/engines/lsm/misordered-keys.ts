@@ -3,8 +3,8 @@
  * affected if a get would find an older version first, or if its versions are split across two tables of one level. A split is
  * harmless until a compaction moves one of the tables, which can happen without any snapshot.
  *
- * LevelDB can't do this itself. Its iterators hide deleted keys, and a manual compaction can drop a deletion before it has met the
- * older version.
+ * LevelDB's own API can't be used for this purpose. Its iterators hide deleted keys, and a manual compaction
+ * can drop a deletion marker before merging it with the older version.
  */
 
 import { readFile } from 'node:fs/promises';
@@ -15,7 +15,10 @@ import { corruptError } from '../engine-failure.ts';
 import type { LiveTable } from './lsm-manifest.ts';
 import { compareVersions, type TableEntry, tableCorruption, tableEntries } from './lsm-table.ts';
 
-/** Returns an operation for each affected key that writes its newest version again, by `mapKeyOf`. Rejects if a table is corrupt. */
+/**
+ * Maps each affected key (`mapKeyOf`) to an operation that rewrites the key's newest version. Rejects if a
+ * table is corrupt.
+ */
 export async function findMisorderedKeys(
   folder: string,
   tables: readonly LiveTable[],
