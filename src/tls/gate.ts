@@ -38,8 +38,9 @@ export interface GateOptions {
    */
   readonly servesUnauthenticated?: boolean;
   /**
-   * The limit on the total number of pending handshakes and rejected connections. At the limit, the gate closes the oldest rejected
-   * connection, or else the oldest handshake, so that idle connections can't lock out clients.
+   * The limit on the total number of pending handshakes and rejected connections. At the limit, the gate
+   * closes the oldest rejected connection. If there is none, it closes the oldest handshake. Idle connections
+   * therefore can't lock out clients.
    */
   readonly handshakesMax: number;
   /**
@@ -276,8 +277,9 @@ export class Gate {
 }
 
 /**
- * Detects the protocol without consuming any bytes. For TLS, waits for the whole first record, so that a stalled client can't make
- * the node allocate TLS state, which takes about a thousand times as much memory as the few bytes that the client sent.
+ * Detects the protocol without consuming any bytes. For TLS, waits for the whole first record, so that a
+ * stalled client can't make the node allocate TLS state. That state takes about a thousand times as much
+ * memory as the few bytes that the client sent.
  */
 function readHandshake(socket: Socket, known: (isHandshake: boolean) => void): void {
   let bytes: Buffer = Buffer.alloc(0);
