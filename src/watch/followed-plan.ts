@@ -92,7 +92,8 @@ export class FollowedPlans {
       self: this.#deps.self,
       isLocal: this.#isLocal,
     };
-    // The point may come from another region. Move to local replicas if that is possible without a gap.
+    // The resume point may have been created in another region. Switch to local replicas if that is possible
+    // without a gap.
     const moved =
       moveWatch(known, watched, (place) => this.#isLocal(place.node) && canResume(place)) ??
       moveWatch(known, watched, canResume);

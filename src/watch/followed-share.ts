@@ -1,4 +1,7 @@
-/** Computes this node's share of a watch: the partitions for which this node is the first replica in the watch's list. */
+/**
+ * Computes this node's share of a watch. A partition belongs to the share if this node is the first of its
+ * replicas in the watch's list.
+ */
 
 import type { ClusterLayout } from '../config/cluster-layout.ts';
 import type { RegionOf } from '../core/coordinator/consistency-level.ts';
@@ -48,7 +51,7 @@ export function onlyPartitionOf(keys: WatchedKeys, layout: WatchedLayout): Parti
 
 export interface FollowedShare {
   readonly ownerClass: OwnerClass;
-  /** Ascending. */
+  /** The partitions in the share, in ascending order. */
   readonly partitions: readonly PartitionId[];
   has(partition: PartitionId): boolean;
   /** The other replicas of these partitions. */

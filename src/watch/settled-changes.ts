@@ -102,7 +102,10 @@ export class SettledChanges {
     }
   }
 
-  /** Returns how many replicas must hold this replica's data, for each distinct replica set of the share. */
+  /**
+   * Returns the quorum requirements for each distinct replica set in the share. They say how many replicas
+   * must hold this node's data.
+   */
   #groupsOf({ ownerClass, partitions }: FollowedShare, strength: Strength): readonly ResponseGroup[] {
     const { layout } = this.#deps;
     const placement = layout.placementFor(ownerClass);
@@ -118,7 +121,10 @@ export class SettledChanges {
     return lackingGroup(groups, (node) => node === self || compared.holds(node, position)) === undefined;
   }
 
-  /** Yields the peers that are up and whose group still lacks holders, starting with those in this node's region. */
+  /**
+   * Yields the available peers to sync with, starting with those in this node's region. In a cluster with
+   * regions, a peer is skipped if enough replicas in each of its groups already hold the data.
+   */
   *#neededPeers(
     { others }: FollowedShare,
     groups: readonly ResponseGroup[],
