@@ -7,8 +7,11 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Wan } from '../../src/cli/dev/wan.ts';
-import type { RealClusterOptions, RealNode } from '../../test/support/clusters/real-cluster.ts';
-import { RegionalCluster } from '../../test/support/clusters/regional-cluster.ts';
+import {
+  RealCluster,
+  type RealClusterOptions,
+  type RealNode,
+} from '../../test/support/clusters/real-cluster.ts';
 import { root } from '../../tools/command.ts';
 import { fill } from '../commands/load.ts';
 import { totalCpuMicros } from '../profiling/server-usage.ts';
@@ -47,7 +50,7 @@ const catchUpMsMax = 900_000;
 const callsPerDrawnSecond = 50_000;
 
 export class Testbed {
-  readonly nodes: RegionalCluster;
+  readonly nodes: RealCluster;
   readonly wan: Wan;
   /** All nodes, with the endpoints of `eu`. */
   readonly cluster: Cluster;
@@ -57,7 +60,7 @@ export class Testbed {
   /** The rate of gets, and also the rate of puts. */
   #perSecond = 0;
 
-  private constructor(nodes: RegionalCluster, { options, client }: Setup, shape: Shape) {
+  private constructor(nodes: RealCluster, { options, client }: Setup, shape: Shape) {
     this.nodes = nodes;
     this.wan = nodes.wan;
     this.cluster = clusterOf(nodes.nodesIn('eu'), nodes.nodes);
@@ -70,7 +73,7 @@ export class Testbed {
   static async start(setup: Setup, shape: Shape): Promise<Testbed> {
     notify(`starting and filling the ${shape.name} cluster`);
     const { regions, buckets } = shape;
-    const nodes = await RegionalCluster.start({
+    const nodes = await RealCluster.start({
       ...nodeOptions(setup.session, shape.name),
       regions,
       buckets,

@@ -1,16 +1,16 @@
 /** Kindred nodes on loopback, each in its own zone. They use the default configuration, which fsyncs before acknowledging. */
 
 import { existsSync } from 'node:fs';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { parse, stringify } from 'yaml';
+import { parse } from 'yaml';
 import type { EngineKind } from '../../src/storage/engine.ts';
-import { freePorts } from '../../tools/free-ports.ts';
-import { type Cluster, startAll } from './cluster.ts';
-import { responds, ServerProcess } from './server-process.ts';
+import { RealCluster, type RealNode } from '../../test/support/clusters/real-cluster.ts';
+import { type Cluster, stopCluster } from './cluster.ts';
+import { cpuMicrosOf, memoryOf, type Server } from './server-process.ts';
 
 export interface KindredOptions {
-  /** The directory for configuration, data and logs. */
+  /** The directory for configuration and data. */
   readonly directory: string;
   readonly engine: EngineKind;
   /** Writes a CPU profile of the first node into this directory when it stops. */
@@ -34,7 +34,9 @@ export interface KindredOptions {
 }
 
 const copies = 3;
-const host = '127.0.0.1';
+/** Generous, because three nodes start slowly on a busy machine. */
+const usualReadyMsMax = 300_000;
+const stopMsMax = 15_000;
 const mainPath = join(import.meta.dirname, '../..', 'bin', 'kindred.js');
 
 function probeUrl(into: string): string {
@@ -45,61 +47,68 @@ function probeUrl(into: string): string {
 
 /** Starts the nodes, and waits until each sees a quorum. */
 export async function startKindred(options: KindredOptions): Promise<Cluster> {
-  const { directory, engine, profileDirectory, recordDirectory, readyMsMax, checkout } = options;
-  const nodes = Array.from({ length: options.nodes ?? copies }, (_, index) => `n${index + 1}`);
+  const { directory, engine, checkout, buckets, nodes: count = copies, settings = [] } = options;
   await mkdir(directory, { recursive: true });
-  const ports = await freePorts(nodes.length * 3);
-  const newMembers = nodes.map((id, index) => ({
-    id,
-    host,
-    client_port: ports[index * 3] as number,
-    peer_port: ports[index * 3 + 1] as number,
-    http_port: ports[index * 3 + 2] as number,
-  }));
-  const configPath = join(directory, 'kindred.yaml');
-  const members: typeof newMembers =
-    options.keepsPorts === true && existsSync(configPath)
-      ? parse(await readFile(configPath, 'utf8')).members
-      : newMembers;
-  await writeFile(
-    configPath,
-    stringify({
-      cluster: { id: 'bench', replication: Math.min(copies, nodes.length) },
-      members,
-      ...(options.buckets !== undefined && { buckets: [{ name: 'default' }, ...options.buckets] }),
-      storage: { engine },
-      log: { level: 'warn', format: 'json' },
-    }),
-  );
-  const processes = members.map(
-    ({ id }) =>
-      new ServerProcess({
-        name: `kindred ${id}`,
-        program: process.execPath,
-        args: [
-          ...(profileDirectory !== undefined && id === nodes[0]
-            ? ['--cpu-prof', `--cpu-prof-dir=${profileDirectory}`]
-            : []),
-          ...(recordDirectory === undefined
-            ? []
-            : [`--import=${probeUrl(join(recordDirectory, `${id}.json`))}`]),
-          checkout === undefined ? mainPath : join(checkout, 'src', 'main.ts'),
-          'server',
-          '--exit-with-parent',
-          `--config=${configPath}`,
-          `--node=${id}`,
-          `--data=${join(directory, id)}`,
-          ...(options.settings ?? []).map((setting) => `--set=${setting}`),
-        ],
-        logPath: join(directory, `${id}.log`),
-        ipc: true,
-        environment: options.environment,
-        ...(readyMsMax === undefined ? {} : { readyMsMax }),
-      }),
-  );
-  return startAll(
-    members.map((member) => `${host}:${member.client_port}`),
-    processes,
-    (index) => responds(`http://${host}:${members[index]?.http_port}/readyz`),
-  );
+  const ports = options.keepsPorts === true ? await previousPorts(directory) : undefined;
+  const userSettings = Object.keys(process.env).filter((name) => name.startsWith('KINDRED_'));
+  const environment = {
+    ...Object.fromEntries(userSettings.map((name) => [name, undefined])),
+    ...options.environment,
+  };
+  const { nodes } = await RealCluster.plan({
+    nodes: count,
+    directory,
+    engine,
+    checkout,
+    program: mainPath,
+    productDefaults: true,
+    withFile: true,
+    buckets: buckets && [{ name: 'default' }, ...buckets],
+    settings: [`cluster.replication=${Math.min(copies, count)}`, 'log.level=warn', ...settings],
+    of: (id) => ({ environment, ports: ports?.get(id), nodeFlags: profilingFlags(id, options) }),
+  });
+  const cluster = { endpoints: nodes.map(({ address }) => address), processes: nodes.map(serverOf) };
+  for (const node of nodes) node.start();
+  try {
+    await Promise.all(nodes.map((node) => node.ready(options.readyMsMax ?? usualReadyMsMax)));
+  } catch (error) {
+    await stopCluster(cluster);
+    throw error;
+  }
+  return cluster;
+}
+
+export function serverOf(node: RealNode): Server {
+  const runningPid = (): number | undefined => {
+    if (!node.isRunning)
+      throw new Error(`${node.id} has exited; the end of its log:\n${node.log.slice(-2_000)}`);
+    return node.pid;
+  };
+  return {
+    cpuMicros: () => cpuMicrosOf(runningPid()),
+    memory: () => memoryOf(runningPid()),
+    assertRunning: runningPid,
+    async stop() {
+      const timer = setTimeout(() => node.signal('SIGKILL'), stopMsMax);
+      await node.kill('SIGTERM');
+      clearTimeout(timer);
+    },
+  };
+}
+
+function profilingFlags(id: string, { profileDirectory, recordDirectory }: KindredOptions): string[] {
+  const flags: string[] = [];
+  if (profileDirectory !== undefined && id === 'n1')
+    flags.push('--cpu-prof', `--cpu-prof-dir=${profileDirectory}`);
+  if (recordDirectory !== undefined) flags.push(`--import=${probeUrl(join(recordDirectory, `${id}.json`))}`);
+  return flags;
+}
+
+async function previousPorts(directory: string): Promise<ReadonlyMap<string, RealNode['ports']>> {
+  const path = join(directory, 'kindred.yaml');
+  const ports = new Map<string, RealNode['ports']>();
+  if (!existsSync(path)) return ports;
+  for (const member of parse(await readFile(path, 'utf8')).members)
+    ports.set(member.id, { client: member.client_port, peer: member.peer_port, http: member.http_port });
+  return ports;
 }

@@ -11,6 +11,7 @@ import {
   Verb,
 } from '../../src/gen/kindred/v1/access.ts';
 import { RealCluster, type RealNode, until } from '../../test/support/clusters/real-cluster.ts';
+import { tolerantFlags } from '../../test/support/clusters/tolerant-settings.ts';
 import { freePorts } from '../../tools/free-ports.ts';
 import {
   BedCertificates,
@@ -76,8 +77,6 @@ const settings = [
   'timeouts.deadline_margin_ms=2000',
   'timeouts.request_ms=7000',
   'timeouts.request_ms_max=12000',
-  // Don't treat a busy test machine as overload.
-  'limits.queue_ms_max=5000',
 ];
 
 /** Prefer an in-memory file system, because the cases don't test durability and some are sensitive to timing. */
@@ -130,7 +129,7 @@ export class TestBed {
       proxies.set(name, await FaultProxy.listen(ports[index] as number, target.ports.client));
     }
     const [first] = cluster.nodes as readonly [RealNode, ...RealNode[]];
-    const fourthFlags = [...flags, ...(certificates?.flagsOf('n4') ?? [])];
+    const fourthFlags = [...tolerantFlags, ...flags, ...(certificates?.flagsOf('n4') ?? [])];
     const credentials = certificates?.clientCredentials;
     const members = new MemberChanges(first, cluster.directory, fourthFlags, nodeFlags, credentials);
     const scripted = await ScriptedNode.listen(certificates?.serverCredentials);
@@ -138,8 +137,7 @@ export class TestBed {
     const bed = new TestBed(cluster, proxies, scripted, members, environment);
     for (const node of cluster.nodes) node.start();
     try {
-      await bed.#whole();
-      await bed.#settled();
+      await cluster.ready();
       if (isSecure) await enforcePermissions(first.channel);
     } catch (error) {
       const logs = bed.logs(5);
@@ -241,16 +239,6 @@ export class TestBed {
     await this.#members[Symbol.asyncDispose]();
     await this.#cluster[Symbol.asyncDispose]();
     rmSync(this.#cluster.directory, { recursive: true, force: true });
-  }
-
-  /** Waits for map 2, which the linearizable bucket triggers automatically, so that the map doesn't change during a case. */
-  async #settled(): Promise<void> {
-    for (const name of names) {
-      await until(async () => {
-        const { topology } = await this.node(name).topology.getTopology({});
-        return (topology?.epoch ?? 0) > 1;
-      }, wholeWithinMs);
-    }
   }
 
   /**

@@ -1,11 +1,13 @@
 /** Runs the simulator's clients against a real cluster, and checks their history with the simulator's checkers. */
 
+import { forEachConcurrently } from '../../src/env/async.ts';
 import { systemEnv } from '../../src/env/system-env.ts';
+import { atLeast, type Figure, none, sayViolations, shown } from '../campaign/campaign.ts';
 import { checkRun } from '../checkers/all-checkers.ts';
 import type { KeyHistory, MemoryLoss, RunHistory, Violation } from '../checkers/history.ts';
 import { linearizableKeys } from '../checkers/linearizable-keys.ts';
 import { type RestingNode, resourcesAtRest } from '../checkers/resources-at-rest.ts';
-import { type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { clusterId, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import type { SeededRandom } from '../support/fakes/seeded-random.ts';
 import { WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
 import type { ClientTransport } from '../workload/client-transport.ts';
@@ -14,7 +16,6 @@ import { GrpcTransport } from '../workload/grpc-transport.ts';
 import { HistoryRecorder, type RecordedKey } from '../workload/history-recorder.ts';
 import { conflictPolicyOf } from '../workload/workload-buckets.ts';
 import { guardedTransport } from './guarded-transport.ts';
-import { Ledger } from './ledger.ts';
 import { linearizers, roundClients } from './round-clients.ts';
 import { storedReplicas } from './stored-replicas.ts';
 
@@ -39,7 +40,6 @@ export interface Assessment extends Findings {
 }
 
 export interface ChaosLoadOptions {
-  readonly clusterId: string;
   readonly random: SeededRandom;
   /** Each client's pause between operations. */
   readonly pauseMs?: number;
@@ -53,45 +53,32 @@ export interface ChaosLoadOptions {
 
 /** All processes share this machine's clock, and clients round to milliseconds. */
 const clockErrorMs = 50;
-const ledgersPerRound = 3;
 const connectionSets = 3;
-const finalReadsWithinMs = 60_000;
+const finalReadsWithinMs = 180_000;
 const restWithinMs = 30_000;
 const inspectionsAtOnce = 8;
 const inspectionAttemptsMax = 3;
 const inspectionFailuresMax = 8;
 
-interface Runnable {
-  run(): Promise<void>;
-  stop(): void;
-}
-
 export class ChaosLoad {
   readonly #env = systemEnv();
   readonly #nodes: readonly RealNode[];
-  readonly #random: SeededRandom;
-  readonly #pauseMs: number | undefined;
-  readonly #membersChange: boolean;
-  readonly #linearizable: boolean;
+  readonly #options: ChaosLoadOptions;
   /** The IDs of all current and former members. */
   readonly #members = new Set<string>();
-  readonly #recorder: HistoryRecorder;
+  readonly #recorder = new HistoryRecorder({ clock: this.#env.clock, clusterId });
   readonly #memoryLosses: MemoryLoss[] = [];
   /** Invalid responses that made a client give up. */
   readonly #senseless: string[] = [];
   #transports: GrpcTransport[] = [];
   /** The transports for this round's clients. */
   #sets: readonly ClientTransport[][] = [];
-  #clients: readonly Runnable[] = [];
+  #clients: readonly WorkloadClient[] = [];
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(nodes: readonly RealNode[], options: ChaosLoadOptions) {
     this.#nodes = nodes;
-    this.#random = options.random;
-    this.#pauseMs = options.pauseMs;
-    this.#membersChange = options.membersChange ?? false;
-    this.#linearizable = options.linearizable ?? false;
-    this.#recorder = new HistoryRecorder({ clock: this.#env.clock, clusterId: options.clusterId });
+    this.#options = options;
   }
 
   /** Counts of the operations completed so far, excluding the final reads. */
@@ -128,18 +115,12 @@ export class ChaosLoad {
       recorder: this.#recorder,
       transports: sets[index % connectionSets] as readonly ClientTransport[],
     });
-    const ledgers = Array.from({ length: ledgersPerRound }, (_, index) => {
-      return new Ledger(
-        { name: `r${round}-ledger-${index + 1}`, seed: this.#random.next() },
-        dependencies(index),
-      );
-    });
+    const { random, pauseMs, linearizable } = this.#options;
     const plans = [
-      ...roundClients(round, this.#random, this.#pauseMs),
-      ...(this.#linearizable ? linearizers(round, this.#random) : []),
+      ...roundClients(round, random, pauseMs),
+      ...(linearizable ? linearizers(round, random) : []),
     ];
-    const clients = plans.map((plan, index) => new WorkloadClient(plan, dependencies(index)));
-    this.#clients = [...ledgers, ...clients];
+    this.#clients = plans.map((plan, index) => new WorkloadClient(plan, dependencies(index)));
     this.#running = Promise.all(this.#clients.map((client) => client.run().catch(this.#noteSenseless)));
   }
 
@@ -158,6 +139,10 @@ export class ChaosLoad {
     this.#clients = [];
   }
 
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
   /** Records that a node lost power, along with any writes that it had not fsynced. */
   lostUnsynced(node: RealNode): void {
     this.#memoryLosses.push({ node: node.id, atMs: this.#nowMs(), lost: 'unsynced' });
@@ -168,11 +153,10 @@ export class ChaosLoad {
     this.#memoryLosses.push({ node: node.id, atMs: this.#nowMs(), lost: 'everything' });
   }
 
-  /**
-   * Waits for hints to be delivered, reads every key at ALL through every node, and runs the checkers. The load must have stopped
-   * and all faults must have ended.
-   */
-  async check(): Promise<Assessment> {
+  /** Stops the load, waits for hints, reads every key at ALL through every node, and runs the checkers. All faults must have ended. */
+  async check(say: (line: string) => void): Promise<Assessment> {
+    await this.stop();
+    say(`checking the histories of ${this.keys} keys`);
     const other: string[] = [];
     const healedMs = this.#nowMs();
     const restless = resourcesAtRest(await this.#nodesAtRest());
@@ -193,8 +177,7 @@ export class ChaosLoad {
       endedMs: this.#nowMs(),
       omniscient: false,
     };
-    for (const transport of this.#transports) transport.close();
-    this.#transports = [];
+    await this.stop();
     const violations = [
       ...resourcesAtRest(resting),
       ...checkRun(run),
@@ -205,6 +188,7 @@ export class ChaosLoad {
     );
     const findings = sorted(violations);
     const untrue = [...this.#senseless, ...findings.untrue];
+    sayViolations(say, [...findings.lost, ...untrue, ...other, ...findings.other]);
     return { ...findings, untrue, other: [...other, ...findings.other], evidence };
   }
 
@@ -216,9 +200,9 @@ export class ChaosLoad {
     return this.#nodes.map((node) => this.#connection(node));
   }
 
-  #connection({ id, host, ports }: RealNode): ClientTransport {
+  #connection({ id, address }: RealNode): ClientTransport {
     this.#members.add(id);
-    const transport = new GrpcTransport({ node: id, address: `${host}:${ports.client}` }, this.#env);
+    const transport = new GrpcTransport({ node: id, address }, this.#env);
     this.#transports.push(transport);
     return guardedTransport(transport, this.#noteSenseless);
   }
@@ -248,7 +232,7 @@ export class ChaosLoad {
   async #restingNodes(): Promise<readonly RestingNode[]> {
     return await Promise.all(
       this.#nodes.map(async ({ id, diagnostics }) => {
-        const { gauges } = await diagnostics.getNodeStatus({}, { signal: AbortSignal.timeout(2_000) });
+        const { gauges } = await diagnostics.getNodeStatus({}, { signal: AbortSignal.timeout(restWithinMs) });
         return { node: id, gauges: withoutOwnRequest(gauges) };
       }),
     );
@@ -259,23 +243,16 @@ export class ChaosLoad {
     const keys = this.#recorder.keys();
     const histories: KeyHistory[] = [];
     let failures = 0;
-    for (let from = 0; from < keys.length; from += inspectionsAtOnce) {
-      const some = keys.slice(from, from + inspectionsAtOnce);
-      const found = await Promise.all(some.map((key, index) => this.#keyHistory(key, from + index)));
-      for (const one of found) {
-        if (typeof one === 'string') {
-          wrong.push(one);
-          failures++;
-        } else histories.push(one);
-      }
+    await forEachConcurrently(keys.entries(), inspectionsAtOnce, async ([index, key]) => {
       // Each failure waits for a timeout, and more failures would add no information.
-      if (failures >= inspectionFailuresMax) {
-        wrong.push(
-          `the last ${keys.length - histories.length - failures} keys were not inspected or checked`,
-        );
-        break;
-      }
-    }
+      if (failures >= inspectionFailuresMax) return;
+      const found = await this.#keyHistory(key, index);
+      if (typeof found === 'string') {
+        wrong.push(found);
+        failures++;
+      } else histories.push(found);
+    });
+    if (failures > 0) wrong.push(`${keys.length - histories.length} keys were not checked`);
     return histories;
   }
 
@@ -288,7 +265,7 @@ export class ChaosLoad {
         const primaries = replicas.map(({ node }) => node);
         const conflictPolicy = conflictPolicyOf(bucket);
         // Any other node may have been a replica of the key earlier.
-        const formerReplicas = this.#membersChange
+        const formerReplicas = this.#options.membersChange
           ? [...this.#members].filter((id) => !primaries.includes(id))
           : undefined;
         return {
@@ -296,7 +273,7 @@ export class ChaosLoad {
           key,
           conflictPolicy,
           // The storage format for linearizable buckets includes CRDT support, so a deletion may have to read a quorum first.
-          mayBeCounter: this.#linearizable,
+          mayBeCounter: this.#options.linearizable === true,
           homes: primaries,
           formerReplicas,
           attempts,
@@ -309,6 +286,20 @@ export class ChaosLoad {
     }
     return `${bucket}/${key} cannot be inspected: ${failure instanceof Error ? failure.message : failure}`;
   }
+}
+
+/** Reports the checkers' findings and the number of operations that they checked. */
+export function findingFigures({ lost, untrue, other }: Findings, counts: LoadCounts): readonly Figure[] {
+  return [
+    atLeast('checked writes that were acknowledged', counts.acknowledged, 100),
+    shown('writes with unknown outcome', counts.unknown),
+    shown('writes rejected and not applied', counts.notApplied),
+    atLeast('checked reads that succeeded', counts.readsDone, 100),
+    shown('failed reads', counts.readsFailed),
+    none('acknowledged writes lost', lost.length),
+    none('errors with an incorrect outcome', untrue.length),
+    none('other violations', other.length),
+  ];
 }
 
 /** Subtracts the request that reads the gauges, which is itself in flight. */

@@ -1,57 +1,54 @@
 /** Disk faults: a full disk, fsync errors, and power failures that lose unsynced writes. */
 
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
+import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { pickSome } from './chance.ts';
+import type { LoopDisk, SmallDisk } from './disks.ts';
 import { failFsync } from './failing-fsync.ts';
 import type { FaultKind, FaultWorld } from './fault-kinds.ts';
 
-const common = { eachEngine: true, network: 'either', needs: [] } as const;
-
 export const diskFaults: readonly FaultKind[] = [
   {
-    ...common,
     disk: 'small',
     needs: ['mount'],
     name: 'disk-full',
     describes: "one node's disk fills up; the node must stop and report it; space is freed at the end",
     async inject(world) {
-      const victim = world.random.below(world.cluster.nodes.length);
-      const disk = world.cluster.smallDisk(victim);
-      world.notify(`the disk of n${victim + 1} is full`);
+      const victim = world.random.pick(world.cluster.nodes);
+      const disk = world.disks.small.get(victim.id) as SmallDisk;
+      world.notify(`the disk of ${victim.id} is full`);
       disk.fill();
       await expectFailStop(world, victim, /Free up disk space/);
       await world.sleep(world.faultMs);
       return async () => {
         disk.makeRoom();
-        await restart(world, victim);
+        await restart(victim);
       };
     },
   },
   {
-    ...common,
     disk: 'plain',
     needs: ['strace'],
     name: 'fsync-error',
     describes:
       'fsync fails on one node, either always or only once (as on Linux); the node must stop and report it',
     async inject(world) {
-      const victim = world.random.below(world.cluster.nodes.length);
+      const victim = world.random.pick(world.cluster.nodes);
       const which = world.random.pick(['all', 'first'] as const);
       world.notify(
-        `${which === 'all' ? 'every fsync' : 'the first fsync of each thread'} of n${victim + 1} fails`,
+        `${which === 'all' ? 'every fsync' : 'the first fsync of each thread'} of ${victim.id} fails`,
       );
-      const pid = world.cluster.node(victim).pid as number;
-      const tracer = await failFsync(world.cluster.directory, pid, which);
+      const pid = victim.pid as number;
+      const tracer = await failFsync(world.directory, pid, which);
       await expectFailStop(world, victim, /Check the disk/);
       await world.sleep(world.faultMs);
       return async () => {
         await tracer[Symbol.asyncDispose]();
-        await restart(world, victim);
+        await restart(victim);
       };
     },
   },
   {
-    ...common,
     disk: 'loop',
     needs: ['mount', 'loop'],
     name: 'power-loss-one',
@@ -59,7 +56,6 @@ export const diskFaults: readonly FaultKind[] = [
     inject: (world) => losePower(world, () => world.random.between(1, 2)),
   },
   {
-    ...common,
     disk: 'loop',
     needs: ['mount', 'loop'],
     name: 'power-loss-all',
@@ -69,21 +65,21 @@ export const diskFaults: readonly FaultKind[] = [
 ];
 
 async function losePower(world: FaultWorld, count: () => number): Promise<() => Promise<void>> {
-  const numbers = world.cluster.nodes.map((_, number) => number);
+  const diskOf = ({ id }: RealNode): LoopDisk => world.disks.loop.get(id) as LoopDisk;
   for (;;) {
     await world.sleep(world.random.between(2_000, 8_000));
-    const victims = pickSome(numbers, count(), world.random);
-    world.notify(`${victims.map((victim) => `n${victim + 1}`).join(' ')}: power lost`);
+    const victims = pickSome(world.cluster.nodes, count(), world.random);
+    world.notify(`${victims.map((victim) => victim.id).join(' ')}: power lost`);
     // Pause all victims first, so that no disk image is older than an acknowledgment from another victim.
-    for (const victim of victims) world.cluster.node(victim).signal('SIGSTOP');
-    await Promise.all(victims.map((victim) => world.cluster.loopDisk(victim).copyImage()));
-    await Promise.all(victims.map((victim) => world.cluster.node(victim).kill('SIGKILL')));
+    for (const victim of victims) victim.signal('SIGSTOP');
+    await Promise.all(victims.map((victim) => diskOf(victim).copyImage()));
+    await Promise.all(victims.map((victim) => victim.kill('SIGKILL')));
     for (const victim of victims) {
-      await world.cluster.loopDisk(victim).continueWithCopy();
+      await diskOf(victim).continueWithCopy();
       world.lostUnsynced(victim);
     }
     const powerOn = async (): Promise<void> => {
-      for (const victim of victims) world.cluster.start(victim);
+      for (const victim of victims) victim.start();
     };
     if (world.over()) return powerOn;
     await powerOn();
@@ -91,24 +87,20 @@ async function losePower(world: FaultWorld, count: () => number): Promise<() => 
 }
 
 /** Waits for the node to stop itself, until the fault ends. */
-async function expectFailStop(world: FaultWorld, victim: number, advice: RegExp): Promise<void> {
-  const node = world.cluster.node(victim);
-  let code: number | string | undefined;
-  void node.exited.then((exit) => {
-    code = exit;
-  });
-  while (code === undefined && !world.over()) await world.sleep(50);
-  if (code === undefined) {
+async function expectFailStop(world: FaultWorld, node: RealNode, advice: RegExp): Promise<void> {
+  while (node.isRunning && !world.over()) await world.sleep(50);
+  if (node.isRunning) {
     // This would be legal if the node never used the failed disk, but that is implausible under load.
     world.wrong(`${node.id} kept running for ${world.faultMs} ms with a failing disk`);
     return;
   }
+  const code = await node.exited;
   if (code !== SERVER_EXIT.storage) world.wrong(`${node.id} exited with ${code} when its disk failed`);
   if (!advice.test(node.log)) world.wrong(`${node.id} did not log advice about its disk`);
   world.notify(`${node.id} has stopped`);
 }
 
-async function restart(world: FaultWorld, victim: number): Promise<void> {
-  await world.cluster.node(victim).kill('SIGKILL');
-  world.cluster.start(victim);
+async function restart(victim: RealNode): Promise<void> {
+  await victim.kill('SIGKILL');
+  victim.start();
 }

@@ -2,8 +2,8 @@
 
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { RunDirectory } from '../campaign/run-directory.ts';
 import { runProgram } from './program.ts';
-import type { RunDirectory } from './run-directory.ts';
 
 /**
  * `plain` is an ordinary directory. `small` is a tmpfs that can be filled up. `loop` is ext4 on an image file, which can be copied
@@ -34,8 +34,23 @@ export interface LoopDisk extends NodeDisk {
 const smallDiskMegabytes = 128;
 const imageMegabytes = 256;
 
-export function plainDisk(directory: RunDirectory, node: string): NodeDisk {
-  return { data: join(directory.below('plain'), node) };
+/** The special disks of a cluster, by node ID. */
+export class NodeDisks {
+  readonly small: Map<string, SmallDisk> = new Map();
+  readonly loop: Map<string, LoopDisk> = new Map();
+
+  static async make(directory: RunDirectory, kind: DiskKind, nodes: number): Promise<NodeDisks> {
+    const disks = new NodeDisks();
+    for (const id of Array.from({ length: nodes }, (_, index) => `n${index + 1}`)) {
+      if (kind === 'small') disks.small.set(id, await smallDisk(directory, id));
+      if (kind === 'loop') disks.loop.set(id, await loopDisk(directory, id));
+    }
+    return disks;
+  }
+
+  dataOf(id: string): string | undefined {
+    return (this.small.get(id) ?? this.loop.get(id))?.data;
+  }
 }
 
 export async function smallDisk(directory: RunDirectory, node: string): Promise<SmallDisk> {
@@ -49,7 +64,7 @@ export async function smallDisk(directory: RunDirectory, node: string): Promise<
   };
 }
 
-export async function loopDisk(directory: RunDirectory, node: string): Promise<LoopDisk> {
+async function loopDisk(directory: RunDirectory, node: string): Promise<LoopDisk> {
   const path = directory.below('loop', node);
   // Keep the images in memory, because all nodes are paused while five of them are copied.
   await runProgram('mount', '-t', 'tmpfs', '-o', `size=${4 * imageMegabytes}m`, 'tmpfs', path);

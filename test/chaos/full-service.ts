@@ -2,59 +2,34 @@
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import { pause } from './program.ts';
+import { waitFor } from '../support/clusters/until.ts';
 
 /** Enough keys to cover all ten replica sets of a five-node cluster with three replicas. */
 const probes = Array.from({ length: 100 }, (_, index) => Buffer.from(`probe/${index}`));
 const attemptMs = 1_000;
-const betweenMs = 50;
+const options = {
+  strength: { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM },
+} as const;
 
-export type ServiceSeen =
-  | { readonly kind: 'full'; readonly afterMs: number }
-  | { readonly kind: 'not-full'; readonly reason: string };
-
-/** Waits until every probe succeeds through every node, and returns how long that took. */
-export async function fullService(nodes: readonly RealNode[], withinMs: number): Promise<ServiceSeen> {
-  const fromMs = performance.now();
-  const deadlineMs = fromMs + withinMs;
-  const seen = await Promise.all(
-    nodes.map(async (node): Promise<ServiceSeen> => {
-      for (;;) {
-        const missing = await missingService(node);
-        const nowMs = performance.now();
-        if (missing === undefined) return { kind: 'full', afterMs: nowMs - fromMs };
-        if (nowMs > deadlineMs) return { kind: 'not-full', reason: `${node.id}: ${missing}` };
-        await pause(betweenMs);
-      }
-    }),
+/** Waits until every probe succeeds through every node. On timeout, throws with the last failure as the cause. */
+export async function fullService(nodes: readonly RealNode[], withinMs: number): Promise<void> {
+  await Promise.all(
+    nodes.map((node) => waitFor(`${node.id} gives full service`, withinMs, () => probe(node))),
   );
-  const lacking = seen.find(({ kind }) => kind === 'not-full');
-  return lacking ?? { kind: 'full', afterMs: performance.now() - fromMs };
 }
 
-/** Returns a description of the node's failure, or `undefined` if all probes succeeded. */
-async function missingService(node: RealNode): Promise<string | undefined> {
-  const strength = {
-    $case: 'consistency',
-    value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
-  } as const;
-  const options = { strength };
-  const ids = probes.map((key) => ({ bucket: '', key }));
-  const value = { data: Buffer.from('probe'), contentType: '', metadata: {} };
-  const mutations = ids.map((key) => ({ op: { $case: 'put', value: { key, value } } as const }));
-  try {
-    const write = node.keyValue.batchWrite(
-      { mutations, options },
-      { signal: AbortSignal.timeout(attemptMs) },
-    );
-    const read = node.keyValue.batchGet({ keys: ids, options }, { signal: AbortSignal.timeout(attemptMs) });
-    const [written, got] = await Promise.all([failures(write), failures(read)]);
-    if (written !== undefined) return `puts fail: ${written}`;
-    if (got !== undefined) return `gets fail: ${got}`;
-    return;
-  } catch (error) {
-    return error instanceof Error ? error.message : String(error);
-  }
+async function probe({ keyValue }: RealNode): Promise<true> {
+  const keys = probes.map((key) => ({ key }));
+  const value = { data: Buffer.from('probe') };
+  const mutations = keys.map((key) => ({ op: { $case: 'put', value: { key, value } } as const }));
+  const signal = AbortSignal.timeout(attemptMs);
+  const [written, read] = await Promise.all([
+    failures(keyValue.batchWrite({ mutations, options }, { signal })),
+    failures(keyValue.batchGet({ keys, options }, { signal })),
+  ]);
+  if (written !== undefined) throw new Error(`puts fail: ${written}`);
+  if (read !== undefined) throw new Error(`gets fail: ${read}`);
+  return true;
 }
 
 async function failures(

@@ -3,12 +3,12 @@
  * immediately.
  */
 
+import { atMost, type Figure, speedTarget } from '../campaign/campaign.ts';
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
-import type { RealNode } from '../support/clusters/real-cluster.ts';
-import type { ChaosCluster } from './chaos-cluster.ts';
+import type { RealCluster, RealNode } from '../support/clusters/real-cluster.ts';
 
 interface Kill {
-  readonly node: number;
+  readonly node: RealNode;
   readonly atMs: number;
   /** True if all other nodes were serving, so any unavailability is due to this kill. */
   readonly alone: boolean;
@@ -20,58 +20,51 @@ const writtenAgainWithinMs = 2_000;
 const lookedAtMs = 10_000;
 
 export class Kills {
-  /** The longest time that any of the node's keys was unwritable, for each kill while all other nodes were serving. */
-  readonly unavailableMs: number[] = [];
-  readonly #cluster: ChaosCluster;
-  #probe: AvailabilityProbe | undefined;
-  #kills: Kill[] = [];
+  /** One measurement for each kill while all other nodes were serving. */
+  readonly figures: Figure[] = [];
+  readonly #cluster: RealCluster;
+  readonly #say: (line: string) => void;
+  readonly #probe: AvailabilityProbe;
+  readonly #kills: Kill[] = [];
 
-  constructor(cluster: ChaosCluster) {
+  constructor(cluster: RealCluster, say: (line: string) => void) {
     this.#cluster = cluster;
+    this.#say = say;
+    this.#probe = new AvailabilityProbe(cluster.nodes);
   }
 
-  /** Starts writing. */
   async startRound(): Promise<void> {
-    this.#probe = new AvailabilityProbe(this.#cluster.nodes);
-    this.#kills = [];
     await this.#probe.start();
   }
 
   /** Kills the node and waits for its process to exit. */
-  async kill(node: number): Promise<void> {
-    const others = this.#cluster.nodes.filter((_, number) => number !== node);
-    const alone = (await Promise.all(others.map(isReady))).every(Boolean);
+  async kill(node: RealNode): Promise<void> {
+    this.#say(`kill -9 of ${node.id}`);
+    const alone = (await Promise.all(this.#cluster.others(node).map(isReady))).every(Boolean);
     this.#kills.push({ node, atMs: performance.now(), alone });
-    await this.#cluster.node(node).kill('SIGKILL');
+    await node.kill('SIGKILL');
   }
 
-  /** Ends the round and returns a sentence about each kill. */
-  async endRound(): Promise<readonly { readonly text: string; readonly wrong: boolean }[]> {
-    const probe = this.#probe;
-    if (probe === undefined) return [];
-    await this.stop();
-    const endedMs = performance.now();
-    return this.#kills.flatMap(({ node, atMs, alone }, index) => {
+  async endRound(): Promise<void> {
+    await this.#probe.stop();
+    const kills = this.#kills.splice(0);
+    for (const [index, { node, atMs, alone }] of kills.entries()) {
       // Keys that lose two of three replicas are expected to be unwritable.
-      if (!alone) return [];
-      const next = this.#kills[index + 1]?.atMs ?? endedMs;
-      const untilMs = Math.min(atMs + lookedAtMs, next, endedMs);
-      const { longestMs } = probe.unavailability(this.#cluster.node(node), atMs, untilMs);
-      this.unavailableMs.push(longestMs);
-      const text = `keys coordinated by n${node + 1} were unwritable for ${Math.round(longestMs)} ms after it was killed`;
-      return [{ text, wrong: longestMs > writtenAgainWithinMs }];
-    });
+      if (!alone) continue;
+      const untilMs = Math.min(atMs + lookedAtMs, kills[index + 1]?.atMs ?? performance.now());
+      const { longestMs } = this.#probe.unavailability(node, atMs, untilMs);
+      const what = `time that the keys of ${node.id} were unwritable after it was killed`;
+      this.figures.push(speedTarget(atMost(what, longestMs, writtenAgainWithinMs, 'ms', 0)));
+    }
   }
 
-  async stop(): Promise<void> {
-    await this.#probe?.stop();
-    this.#probe = undefined;
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#probe.stop();
   }
 }
 
-async function isReady({ host, ports }: RealNode): Promise<boolean> {
-  const url = `http://${host}:${ports.http}/readyz`;
-  return await fetch(url, { signal: AbortSignal.timeout(500) }).then(
+async function isReady({ httpOrigin }: RealNode): Promise<boolean> {
+  return await fetch(`${httpOrigin}/readyz`, { signal: AbortSignal.timeout(500) }).then(
     ({ ok }) => ok,
     () => false,
   );

@@ -1,26 +1,24 @@
 /** Proxy-based faults on individual peer links: delays, resets, stalls and bit flips. */
 
 import type { FaultKind, FaultWorld } from './fault-kinds.ts';
-import { type LinkFault, LinkProxyNetwork } from './link-proxy.ts';
 import { allLinks } from './network.ts';
-
-const common = { eachEngine: false, network: 'proxies', disk: 'plain', needs: [] } as const;
+import { type LinkFault, ProxyNetwork } from './proxy-network.ts';
 
 export const linkFaults: readonly FaultKind[] = [
   {
-    ...common,
+    network: 'proxies',
     name: 'link-delay',
     describes: 'peer traffic is delayed by up to 400 ms, with a different delay and jitter on each link',
     inject: (world) => keepSetting(world, { leastMs: 2_000, mostMs: 6_000 }, () => delay(world)),
   },
   {
-    ...common,
+    network: 'proxies',
     name: 'link-cut',
     describes: 'peer connections are repeatedly reset in the middle of a frame',
     inject: (world) => keepSetting(world, { leastMs: 500, mostMs: 3_000 }, () => cut(world)),
   },
   {
-    ...common,
+    network: 'proxies',
     name: 'link-stall',
     describes: 'some links stall for up to 6 s and then deliver their bytes, like half-open connections',
     inject: (world) =>
@@ -29,7 +27,7 @@ export const linkFaults: readonly FaultKind[] = [
       ),
   },
   {
-    ...common,
+    network: 'proxies',
     name: 'link-flip',
     describes: 'bits in peer traffic are flipped without TCP noticing',
     inject: (world) =>
@@ -38,7 +36,7 @@ export const linkFaults: readonly FaultKind[] = [
       ),
   },
   {
-    ...common,
+    network: 'proxies',
     name: 'link-mixed',
     describes: 'each link gets a random fault: none, delay, resets or stalls',
     inject: (world) =>
@@ -54,8 +52,8 @@ async function keepSetting(
   every: { readonly leastMs: number; readonly mostMs: number },
   draw: () => LinkFault,
 ): Promise<() => Promise<void>> {
-  const { network } = world.cluster;
-  if (!(network instanceof LinkProxyNetwork)) throw new Error('link faults require the proxy network');
+  const { network } = world;
+  if (!(network instanceof ProxyNetwork)) throw new Error('link faults require the proxy network');
   const before = { ...network.counts };
   while (!world.over()) {
     const faults = new Map(allLinks(world.cluster.nodes.length).map((link) => [link, draw()]));

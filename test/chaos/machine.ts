@@ -1,7 +1,7 @@
 /** Detects which kinds of fault injection this machine supports. */
 
 import { randomInt } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathOf, runProgram } from './program.ts';
@@ -12,8 +12,8 @@ export type Ability = 'linux' | 'namespaces' | 'mount' | 'loop' | 'strace';
 /** Maps each missing capability to the reason and how to fix it. */
 export type Missing = ReadonlyMap<Ability, string>;
 
-/** Probes each capability with a small trial. */
-export async function inspectMachine(): Promise<Missing> {
+/** Probes each capability, or only the given ones, with a small trial. */
+export async function inspectMachine(only?: readonly Ability[]): Promise<Missing> {
   const missing = new Map<Ability, string>();
   const attempts: readonly (readonly [Ability, () => Promise<void>])[] = [
     ['linux', tryLinux],
@@ -24,7 +24,7 @@ export async function inspectMachine(): Promise<Missing> {
   ];
   for (const [ability, attempt] of attempts) {
     try {
-      await attempt();
+      if (only?.includes(ability) ?? true) await attempt();
     } catch (error) {
       missing.set(ability, error instanceof Error ? error.message : String(error));
     }
@@ -34,7 +34,6 @@ export async function inspectMachine(): Promise<Missing> {
 
 async function tryLinux(): Promise<void> {
   if (process.platform !== 'linux') throw new Error(`requires Linux, but this is ${process.platform}`);
-  readFileSync('/proc/net/tcp');
 }
 
 async function tryNamespaces(): Promise<void> {

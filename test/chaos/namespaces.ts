@@ -5,15 +5,13 @@
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { RunDirectory } from '../campaign/run-directory.ts';
 import type { ChaosNetwork, DirectedLink } from './network.ts';
 import { pathOf, runProgram } from './program.ts';
-import type { RunDirectory } from './run-directory.ts';
 
 const firstAddress = 11;
 
-/** A network of namespaces, which is removed with the run's directory. */
 export class NamespaceNetwork implements ChaosNetwork {
-  readonly kind = 'namespaces';
   readonly #directory: RunDirectory;
   readonly #nodes: number;
   #dirty = new Set<number>();
@@ -33,12 +31,8 @@ export class NamespaceNetwork implements ChaosNetwork {
     return network;
   }
 
-  memberHost(node: number): string {
+  hostOf(node: number): string {
     return this.#address(firstAddress + node);
-  }
-
-  listenHost(node: number): string {
-    return this.memberHost(node);
   }
 
   commandPrefix(node: number): readonly string[] {
@@ -46,32 +40,27 @@ export class NamespaceNetwork implements ChaosNetwork {
     return [pathOf('nsenter') ?? 'nsenter', `--net=/run/netns/${this.#name(node)}`];
   }
 
-  started(): void {}
-
   async cut(links: readonly DirectedLink[]): Promise<void> {
-    await this.#drop(links.map(({ from, to }) => ({ from, to, percent: 100 })));
-  }
-
-  /** Drops each packet on the given links with this probability. */
-  async lose(links: readonly DirectedLink[], percent: number): Promise<void> {
-    await this.#drop(links.map(({ from, to }) => ({ from, to, percent })));
+    await this.lose(links, 100);
   }
 
   async heal(): Promise<void> {
-    await this.#drop([]);
+    await this.cut([]);
   }
 
-  async #drop(links: readonly (DirectedLink & { readonly percent: number })[]): Promise<void> {
+  /** The run's directory removes the namespaces, even if this process is killed. */
+  async [Symbol.asyncDispose](): Promise<void> {}
+
+  /** Drops each packet on the given links with this probability, and restores all other links. */
+  async lose(links: readonly DirectedLink[], percent: number): Promise<void> {
+    const chance = percent === 100 ? '' : `numgen random mod 100 < ${percent} `;
     const receivers = new Set([...this.#dirty, ...links.map(({ to }) => to)]);
     this.#dirty = new Set(links.map(({ to }) => to));
     await Promise.all(
       [...receivers].map((to) => {
         const rules = links
           .filter((link) => link.to === to)
-          .map(({ from, percent }) => {
-            const chance = percent === 100 ? '' : `numgen random mod 100 < ${percent} `;
-            return `    ip saddr ${this.memberHost(from)} ${chance}drop`;
-          });
+          .map(({ from }) => `    ip saddr ${this.hostOf(from)} ${chance}drop`);
         return this.#load(to, rules);
       }),
     );
@@ -94,7 +83,7 @@ export class NamespaceNetwork implements ChaosNetwork {
     await runProgram('ip', 'link', 'add', name, 'type', 'veth', 'peer', 'name', inside, 'netns', name);
     await runProgram('ip', 'link', 'set', name, 'master', this.#directory.id, 'up');
     const within = ['-n', name];
-    await runProgram('ip', ...within, 'addr', 'add', `${this.memberHost(node)}/24`, 'dev', inside);
+    await runProgram('ip', ...within, 'addr', 'add', `${this.hostOf(node)}/24`, 'dev', inside);
     await runProgram('ip', ...within, 'link', 'set', inside, 'up');
     await runProgram('ip', ...within, 'link', 'set', 'lo', 'up');
   }

@@ -1,21 +1,16 @@
 /** The network between the nodes of a chaos run. Each direction of a link can fail independently. */
 
+import type { ClusterNetwork } from '../support/clusters/real-cluster.ts';
+
 /** A link between two nodes, identified by their zero-based indexes. */
 export interface DirectedLink {
   readonly from: number;
   readonly to: number;
 }
 
-export interface ChaosNetwork {
-  readonly kind: 'namespaces' | 'proxies';
-  /** Returns the node's host in the cluster configuration, which its peers dial. */
-  memberHost(node: number): string;
-  /** Returns the host on which the node listens and test clients reach it. */
-  listenHost(node: number): string;
-  /** Returns the prefix for the command that starts the node. */
-  commandPrefix(node: number): readonly string[];
-  /** Registers a node's process ID, which identifies the node's connections. */
-  started(node: number, pid: number): void;
+export type NetworkKind = 'namespaces' | 'proxies';
+
+export interface ChaosNetwork extends ClusterNetwork, AsyncDisposable {
   /** Silently cuts these links, as if a switch had failed, and restores all others. */
   cut(links: readonly DirectedLink[]): Promise<void>;
   /** Restores all links. */

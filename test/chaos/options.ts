@@ -1,26 +1,12 @@
 /** The options of `npm run chaos`. */
 
 import { parseArgs } from 'node:util';
+import { removeDeadRuns } from '../campaign/run-directory.ts';
+import { named, oneOf, type Plan, type Run, whole } from '../campaign/runner.ts';
+import { chaosCampaign } from './chaos-run.ts';
 import { FAULT_KINDS, type FaultKind } from './fault-kinds.ts';
-
-export interface ChaosOptions {
-  readonly kinds: readonly FaultKind[];
-  readonly rounds: number;
-  readonly seconds: number;
-  /** The engine for all faults. By default, engine-dependent faults run with both engines and the rest use lsm. */
-  readonly engine: 'lsm' | 'btree' | undefined;
-  readonly nodes: number;
-  readonly seed: number;
-  readonly network: 'namespaces' | 'proxies' | undefined;
-  readonly json: boolean;
-}
-
-export type ParsedChaosOptions =
-  | { readonly kind: 'run'; readonly options: ChaosOptions }
-  | { readonly kind: 'help' }
-  | { readonly kind: 'list'; readonly json: boolean }
-  | { readonly kind: 'clean-up' }
-  | { readonly kind: 'wrong'; readonly problem: string };
+import { inspectMachine, type Missing } from './machine.ts';
+import type { NetworkKind } from './network.ts';
 
 export const CHAOS_HELP = `npm run chaos -- [options]     inject every kind of fault (about 45 minutes)
 
@@ -36,70 +22,75 @@ Requires two idle cores and 2 GB of memory.
   --list            list the kinds of faults and whether this machine supports them
   --json            print the results as JSON to stdout, and progress to stderr
   --clean-up        clean up after runs that were killed, then exit
-
-Exit codes: 0 if all guarantees held, 1 for a violation or a failed run, 2 for a usage error, 130 if interrupted.
 `;
 
-export function parseChaosOptions(args: readonly string[]): ParsedChaosOptions {
-  try {
-    const { values } = parseArgs({
-      args: [...args],
-      options: {
-        kind: { type: 'string', multiple: true, default: [] },
-        rounds: { type: 'string', default: '3' },
-        seconds: { type: 'string', default: '30' },
-        engine: { type: 'string' },
-        nodes: { type: 'string', default: '5' },
-        seed: { type: 'string', default: '1' },
-        network: { type: 'string' },
-        list: { type: 'boolean', default: false },
-        json: { type: 'boolean', default: false },
-        help: { type: 'boolean', short: 'h', default: false },
-        'clean-up': { type: 'boolean', default: false },
-      },
-    });
-    if (values.help) return { kind: 'help' };
-    if (values.list) return { kind: 'list', json: values.json };
-    if (values['clean-up']) return { kind: 'clean-up' };
-    const options: ChaosOptions = {
-      kinds: values.kind.length === 0 ? FAULT_KINDS : values.kind.map(kindNamed),
-      rounds: whole('--rounds', values.rounds, 1, 1_000),
-      seconds: whole('--seconds', values.seconds, 1, 3_600),
-      engine: values.engine === undefined ? undefined : oneOf('--engine', values.engine, ['lsm', 'btree']),
-      nodes: whole('--nodes', values.nodes, 3, 9),
-      seed: whole('--seed', values.seed, 0, Number.MAX_SAFE_INTEGER),
-      network:
-        values.network === undefined
-          ? undefined
-          : oneOf('--network', values.network, ['namespaces', 'proxies']),
-      json: values.json,
-    };
-    return { kind: 'run', options };
-  } catch (error) {
-    return { kind: 'wrong', problem: error instanceof Error ? error.message : String(error) };
+export async function planChaos(args: string[]): Promise<Plan | string> {
+  const { values } = parseArgs({
+    args,
+    options: {
+      kind: { type: 'string', multiple: true, default: [] },
+      rounds: { type: 'string', default: '3' },
+      seconds: { type: 'string', default: '30' },
+      engine: { type: 'string' },
+      nodes: { type: 'string', default: '5' },
+      seed: { type: 'string', default: '1' },
+      network: { type: 'string' },
+      list: { type: 'boolean', default: false },
+      json: { type: 'boolean', default: false },
+      'clean-up': { type: 'boolean', default: false },
+    },
+  });
+  if (values.list) return list(await inspectMachine(), values.json);
+  if (values['clean-up']) return `removed ${(await removeDeadRuns()).join(', ') || 'nothing'}`;
+  const kinds = values.kind.map((name) => named('--kind', name, FAULT_KINDS));
+  const engine = values.engine && oneOf('--engine', values.engine, ['lsm', 'btree']);
+  const network = values.network && oneOf('--network', values.network, ['namespaces', 'proxies']);
+  const sizes = {
+    rounds: whole('--rounds', values.rounds, 1, 1_000),
+    seconds: whole('--seconds', values.seconds, 1, 3_600),
+    nodes: whole('--nodes', values.nodes, 3, 9),
+    seed: whole('--seed', values.seed, 0),
+  };
+  const missing = await inspectMachine();
+  const runs: Run[] = [];
+  const skipped = [];
+  for (const kind of kinds.length === 0 ? FAULT_KINDS : kinds) {
+    const place = placeOf(kind, missing, network || undefined);
+    if (place.kind === 'nowhere') {
+      skipped.push({ kind: kind.name, reason: place.reason });
+      continue;
+    }
+    const campaign = chaosCampaign(kind, place.network);
+    runs.push({ campaign, sizes: { ...sizes, engine: engine || 'lsm' } });
+    if (!engine && kind.disk !== undefined) runs.push({ campaign, sizes: { ...sizes, engine: 'btree' } });
   }
+  return { runs, skipped, json: values.json };
 }
 
-function kindNamed(name: string): FaultKind {
-  const kind = FAULT_KINDS.find((known) => known.name === name);
-  if (kind === undefined) {
-    throw new Error(
-      `unknown --kind ${name}; choose from ${FAULT_KINDS.map((known) => known.name).join(', ')}`,
-    );
-  }
-  return kind;
+function list(missing: Missing, json: boolean): string {
+  const kinds = FAULT_KINDS.map((kind) => {
+    const place = placeOf(kind, missing);
+    const here = place.kind === 'on' ? place.network : `unavailable: ${place.reason}`;
+    return { name: kind.name, describes: kind.describes, engines: kind.disk ? 'each' : 'lsm', here };
+  });
+  if (json) return JSON.stringify(kinds, undefined, 2);
+  const lines = kinds.map(
+    ({ name, describes, engines, here }) =>
+      `${name.padEnd(18)} ${describes}${engines === 'each' ? '; each engine' : ''} [${here}]`,
+  );
+  return lines.join('\n');
 }
 
-function whole(flag: string, text: string, least: number, most: number): number {
-  const value = Number(text);
-  if (text.trim() === '' || !Number.isSafeInteger(value) || value < least || value > most) {
-    throw new Error(`${flag} ${text}: must be a whole number from ${least} to ${most}`);
-  }
-  return value;
-}
+type Place =
+  | { readonly kind: 'on'; readonly network: NetworkKind }
+  | { readonly kind: 'nowhere'; readonly reason: string };
 
-function oneOf<const Value extends string>(flag: string, text: string, values: readonly Value[]): Value {
-  const value = values.find((known) => known === text);
-  if (value === undefined) throw new Error(`${flag} ${text}: must be ${values.join(' or ')}`);
-  return value;
+/** Returns the network to use for a fault on this machine, or the reason that the fault can't run. */
+function placeOf({ needs = [], ...kind }: FaultKind, missing: Missing, wanted?: NetworkKind): Place {
+  const reasons = ['linux' as const, ...needs].flatMap((ability) => missing.get(ability) ?? []);
+  const network = kind.network ?? wanted ?? (missing.has('namespaces') ? 'proxies' : 'namespaces');
+  if (network === 'namespaces' && missing.has(network))
+    reasons.push(`network namespaces: ${missing.get(network)}`);
+  if (reasons.length > 0) return { kind: 'nowhere', reason: [...new Set(reasons)].join('; ') };
+  return { kind: 'on', network };
 }

@@ -40,7 +40,3 @@ function isExecutable(path: string): boolean {
     return false;
   }
 }
-
-export function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
-}

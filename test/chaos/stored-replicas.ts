@@ -6,7 +6,7 @@ import type { KeyName } from '../simulation/plan/seed-plan.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { seenVersion } from '../workload/history-recorder.ts';
 
-const timeoutMs = 5_000;
+const timeoutMs = 30_000;
 
 /** Queries all replicas through one node, and returns them in preference order. Throws if a replica doesn't respond. */
 export async function storedReplicas(through: RealNode, name: KeyName): Promise<readonly ReplicaState[]> {

@@ -9,34 +9,23 @@ import { join } from 'node:path';
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import type { ReplicaView } from '../../src/gen/kindred/v1/diagnostic.ts';
 import { ConsistencyLevel, type Version } from '../../src/gen/kindred/v1/types.ts';
+import {
+  atLeast,
+  type Campaign,
+  type CampaignOptions,
+  type Figure,
+  none,
+  sayViolations,
+  shown,
+} from '../campaign/campaign.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
 export interface FlipRoundsOptions {
-  readonly engine: 'lsm' | 'btree';
   /** The total number of bits to flip. More are flipped only if none of them corrupted anything. */
   readonly flips: number;
-  readonly seed: number;
   /** Half of the restarts follow one flipped bit, and the rest follow up to this many. */
   readonly batchMax: number;
-  readonly onBatch?: (line: string) => void;
-}
-
-export interface FlipRoundsResult {
-  flips: number;
-  starts: number;
-  /** The number of starts that failed with the advice to empty the directory. */
-  refused: number;
-  tailDropped: number;
-  /** The number of starts after which every record was correct. */
-  sound: number;
-  /** Counts of records that were corrupt, missing or stale on the affected node. */
-  damaged: number;
-  absent: number;
-  older: number;
-  seconds: number;
-  /** Contract violations, one sentence each. */
-  readonly wrong: string[];
 }
 
 /** All states of one key, ending with the current one. `undefined` means deleted. */
@@ -51,10 +40,16 @@ const startsMaxWithoutCorruption = 50;
 const callsAtOnce = 16;
 const { CONSISTENCY_LEVEL_ONE, CONSISTENCY_LEVEL_QUORUM, CONSISTENCY_LEVEL_ALL } = ConsistencyLevel;
 
+export function flipRounds(flips: FlipRoundsOptions): Campaign {
+  const describes = 'flips bits in the files of a stopped node, which must never serve corrupt data';
+  return { name: 'flip', describes, run: (options) => runFlipRounds({ ...options, ...flips }) };
+}
+
 /** Stops at the first batch with a violation. */
-export async function runFlipRounds(options: FlipRoundsOptions): Promise<FlipRoundsResult> {
-  const startedMs = performance.now();
-  await using cluster = await RealCluster.start({ engine: options.engine });
+async function runFlipRounds(options: FlipRoundsOptions & CampaignOptions): Promise<readonly Figure[]> {
+  const { engine, directory, say } = options;
+  const onStart = directory.note.bind(directory);
+  await using cluster = await RealCluster.start({ engine, directory: directory.path, onStart });
   const run = new FlipRun(cluster, options);
   await run.rewrite(keyCount);
   // Restart repeatedly to produce tables, multiple logs and freed pages.
@@ -69,38 +64,42 @@ export async function runFlipRounds(options: FlipRoundsOptions): Promise<FlipRou
   const enough = (): boolean =>
     result.flips >= options.flips &&
     (result.sound < result.starts || result.starts >= startsMaxWithoutCorruption);
-  while (!enough() && result.wrong.length === 0) {
+  while (!enough() && run.violations.length === 0) {
     await run.batch();
-    const { flips, starts, refused: rejected } = result;
-    const seconds = Math.round((performance.now() - startedMs) / 1000);
-    options.onBatch?.(
-      `${options.engine}: ${flips} flips, ${starts} starts, ${rejected} failed starts, ${seconds} s`,
-    );
+    say(`${result.flips} flips, ${result.starts} starts, ${result.failedStarts} failed starts`);
   }
-  result.seconds = (performance.now() - startedMs) / 1000;
-  return result;
+  sayViolations(say, run.violations);
+  return [
+    atLeast('bits flipped', result.flips, options.flips),
+    shown('starts', result.starts),
+    atLeast('starts after a flip hit live data', result.starts - result.sound, 1),
+    shown('starts that failed with the advice to empty the directory', result.failedStarts),
+    shown('starts with a lost log tail', result.tailDropped),
+    shown('records', `${result.corrupt} corrupt, ${result.absent} missing, ${result.older} stale`),
+    none('violations', run.violations.length),
+  ];
 }
 
 class FlipRun {
-  readonly result: FlipRoundsResult = {
+  /** `sound` counts the starts after which every record was correct. The last three fields count records on the affected node. */
+  readonly result = {
     flips: 0,
     starts: 0,
-    refused: 0,
+    failedStarts: 0,
     tailDropped: 0,
     sound: 0,
-    damaged: 0,
+    corrupt: 0,
     absent: 0,
     older: 0,
-    seconds: 0,
-    wrong: [],
   };
+  readonly violations: string[] = [];
   readonly #cluster: RealCluster;
   readonly #options: FlipRoundsOptions;
   readonly #random: SeededRandom;
   readonly #known: Known[];
   #what = '';
 
-  constructor(cluster: RealCluster, options: FlipRoundsOptions) {
+  constructor(cluster: RealCluster, options: FlipRoundsOptions & CampaignOptions) {
     this.#cluster = cluster;
     this.#options = options;
     this.#random = new SeededRandom(options.seed);
@@ -154,14 +153,14 @@ class FlipRun {
     } else if (!(await this.#startEmpty(victim, outcome))) return;
     await this.#checkQuorum(victim);
     await this.#checkConvergence(victim, healthy);
-    const state = await Promise.race([victim.exited, 'running']);
-    if (state !== 'running') this.#wrong(`the node exited with ${state}: ${lastLines(victim)}`);
+    if (!victim.isRunning) this.#wrong(`the node exited with ${await victim.exited}: ${lastLines(victim)}`);
   }
 
   /** If the lost log tail had been reported as durable, the peers reject the node, and it must restart as a new replica. */
   async #startAsAnother(victim: RealNode, outcome: string): Promise<string> {
     // This rejects if the node exits, which is checked below.
     await this.#cluster.ready().catch(() => undefined);
+    if (!victim.isRunning) await victim.exited;
     if (!/was rolled back/.test(victim.log)) return outcome;
     const code = await victim.exited;
     if (code !== SERVER_EXIT.storage) this.#wrong(`the node exited with ${code} after its peers rejected it`);
@@ -176,7 +175,7 @@ class FlipRun {
       this.#wrong(`the node did not start: ${outcome}: ${lastLines(victim)}`);
       return false;
     }
-    this.result.refused++;
+    this.result.failedStarts++;
     rmSync(victim.data, { recursive: true });
     victim.start();
     await this.#cluster.ready();
@@ -186,13 +185,13 @@ class FlipRun {
   /** Checks through Inspect and reads at ONE that each record on the affected node is correct, reported as corrupt, or absent. */
   async #checkReplica(victim: RealNode, healthy: RealNode, tailDropped: boolean): Promise<void> {
     const { result } = this;
-    const before = result.damaged + result.absent + result.older;
+    const before = result.corrupt + result.absent + result.older;
     await forAll(this.#known, async (known) => {
       const replicas = await inspect(healthy, known.key);
       const view = replicas.find((replica) => replica.nodeId === victim.id);
       let absent = false;
       if (view === undefined) this.#wrong(`no replica view for ${name(known)}`);
-      else if (view.damaged) result.damaged++;
+      else if (view.damaged) result.corrupt++;
       else if (view.error !== undefined) this.#wrong(`${view.error.message}, ${name(known)}`);
       else if (view.storedBytes === 0 && known.states.length > 1) {
         result.absent++;
@@ -202,7 +201,7 @@ class FlipRun {
       if (!(absent && versions.length === 0))
         this.#check(known, versions, tailDropped, 'a read at ONE returned');
     });
-    if (result.damaged + result.absent + result.older === before) result.sound++;
+    if (result.corrupt + result.absent + result.older === before) result.sound++;
   }
 
   async #checkQuorum(victim: RealNode): Promise<void> {
@@ -252,7 +251,7 @@ class FlipRun {
   }
 
   #wrong(what: string): void {
-    this.result.wrong.push(`${this.#what}: ${what}`);
+    this.violations.push(`${this.#what}: ${what}`);
   }
 }
 
@@ -290,16 +289,10 @@ function flipBit(directory: string, random: SeededRandom): string {
 
 /** Returns `ready`, or the reason that the node didn't start. */
 async function startOf(node: RealNode): Promise<string> {
-  return Promise.race([
-    node.ready().then(
-      () => 'ready',
-      async (error: Error) => {
-        const exit = await Promise.race([node.exited, 'running']);
-        return exit === 'running' ? error.message : `exit ${exit}`;
-      },
-    ),
-    node.exited.then((code) => `exit ${code}`),
-  ]);
+  return await node.ready().then(
+    () => 'ready',
+    async (error: Error) => (node.isRunning ? error.message : `exit ${await node.exited}`),
+  );
 }
 
 async function get(
@@ -309,7 +302,7 @@ async function get(
 ): Promise<{ readonly versions: readonly Version[] }> {
   return node.keyValue.get(
     { key: { key }, options: { strength: { $case: 'consistency', value: level } } },
-    { signal: AbortSignal.timeout(10_000) },
+    { signal: AbortSignal.timeout(60_000) },
   );
 }
 

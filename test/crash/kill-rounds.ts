@@ -4,37 +4,39 @@
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import {
+  atLeast,
+  type Campaign,
+  type CampaignOptions,
+  type Figure,
+  none,
+  sayViolations,
+  shown,
+} from '../campaign/campaign.ts';
 import { AgingLoad, agedStore } from '../support/aged-store/aged-store.ts';
 import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
 
-export interface KillRoundsOptions {
-  readonly engine: 'lsm' | 'btree';
-  readonly rounds: number;
-  readonly seed: number;
-  /** The approximate number of acknowledgments to wait for before each kill. */
-  readonly acknowledged: number;
-  readonly onRound?: (line: string) => void;
-}
-
-export interface KillRoundsResult {
-  readonly acknowledged: number;
-  readonly unknown: number;
-  readonly notApplied: number;
-  readonly seconds: number;
-  /** Contract violations, one sentence each. */
-  readonly wrong: readonly string[];
+/** Each kill waits for a random number of acknowledgments, up to `acknowledged`. */
+export function killRounds(acknowledged: number): Campaign {
+  const describes = 'kill -9 of one node and then of all nodes, under load';
+  return { name: 'kill', describes, run: (options) => runKillRounds(options, acknowledged) };
 }
 
 /** Stops at the first round with a violation. */
-export async function runKillRounds(options: KillRoundsOptions): Promise<KillRoundsResult> {
-  const { engine, rounds, seed, acknowledged, onRound } = options;
+async function runKillRounds(options: CampaignOptions, acknowledged: number): Promise<readonly Figure[]> {
+  const { engine, rounds, seed, directory, say } = options;
   const random = new SeededRandom(seed);
-  const startedMs = performance.now();
-  await using cluster = await RealCluster.start({ engine, of: () => agedStore });
+  const onStart = directory.note.bind(directory);
+  await using cluster = await RealCluster.start({
+    engine,
+    directory: directory.path,
+    onStart,
+    of: () => agedStore,
+  });
   const { nodes } = cluster;
-  const load = new CrashWorkload(nodes, { writers: 24, keysPerWriter: 4 });
+  await using load = new CrashWorkload(nodes, { writers: 24, keysPerWriter: 4 });
   await using aging = new AgingLoad(nodes);
   const wrong: string[] = [];
   for (let round = 1; round <= rounds && wrong.length === 0; round++) {
@@ -56,13 +58,15 @@ export async function runKillRounds(options: KillRoundsOptions): Promise<KillRou
     wrong.push(...(await load.check(random.pick(nodes), ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM)));
     wrong.push(...(await aging.check(random.pick(nodes))));
     if (round === rounds) wrong.push(...(await checkAtAll(load, nodes)));
-    const seconds = Math.round((performance.now() - startedMs) / 1000);
-    onRound?.(
-      `${engine}: round ${round} of ${rounds}, ${load.counts.acknowledged} acknowledged, ${aging.summary}, ${seconds} s` +
-        (wrong.length === 0 ? '' : `: ${wrong.length} VIOLATIONS`),
-    );
+    say(`round ${round} of ${rounds}, ${load.counts.acknowledged} acknowledged, ${aging.summary}`);
   }
-  return { ...load.counts, seconds: (performance.now() - startedMs) / 1000, wrong };
+  sayViolations(say, wrong);
+  return [
+    atLeast('writes acknowledged', load.counts.acknowledged, 51),
+    shown('writes with unknown outcome', load.counts.unknown),
+    shown('writes rejected and not applied', load.counts.notApplied),
+    none('violations', wrong.length),
+  ];
 }
 
 async function checkAtAll(load: CrashWorkload, nodes: readonly RealNode[]): Promise<readonly string[]> {

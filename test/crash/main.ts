@@ -1,21 +1,15 @@
-/**
- * `npm run crash` runs the full-size crash tests, which take minutes. The test suite runs smaller versions of them.
- *
- *     node test/crash/main.ts [kill] [flip] [--engine lsm,btree] [--rounds 20] [--flips 200] [--seed 1]
- *
- * Exits with code 1 if an acknowledged write was lost, an error misreported an outcome, or corrupt data was served.
- */
+/** `npm run crash` runs the full-size crash tests, which take minutes. The test suite runs smaller versions of them. */
 
 import { parseArgs } from 'node:util';
-import { runFlipRounds } from './flip-rounds.ts';
-import { runKillRounds } from './kill-rounds.ts';
+import { named, oneOf, runScript, whole } from '../campaign/runner.ts';
+import { flipRounds } from './flip-rounds.ts';
+import { killRounds } from './kill-rounds.ts';
 
-type Engine = 'lsm' | 'btree';
+const help = 'npm run crash -- [kill] [flip] [--engine lsm,btree] [--rounds 20] [--flips 200] [--seed 1]\n';
 
-process.exitCode = await main();
-
-async function main(): Promise<number> {
+await runScript(help, async (args) => {
   const { values, positionals } = parseArgs({
+    args,
     allowPositionals: true,
     options: {
       engine: { type: 'string', default: 'lsm,btree' },
@@ -24,46 +18,13 @@ async function main(): Promise<number> {
       seed: { type: 'string', default: '1' },
     },
   });
-  const engines = values.engine.split(',');
-  const kinds = positionals.length === 0 ? ['kill', 'flip'] : positionals;
-  const [rounds, flips, seed] = [Number(values.rounds), Number(values.flips), Number(values.seed)];
-  const unknown = [
-    ...engines.filter((engine) => !/^(lsm|btree)$/.test(engine)),
-    ...kinds.filter((kind) => !/^(kill|flip)$/.test(kind)),
-    ...[rounds, flips, seed].filter((number) => !Number.isSafeInteger(number) || number < 1).map(String),
-  ];
-  if (unknown.length > 0) {
-    console.error(`unknown arguments: ${unknown.join(', ')}`);
-    return 2;
-  }
-  let wrong = 0;
-  for (const engine of engines as Engine[]) {
-    if (kinds.includes('kill')) wrong += await kill(engine, rounds, seed);
-    if (kinds.includes('flip')) wrong += await flip(engine, flips, seed);
-  }
-  return wrong === 0 ? 0 : 1;
-}
-
-async function kill(engine: Engine, rounds: number, seed: number): Promise<number> {
-  const options = { engine, rounds, seed, acknowledged: 300, onRound: (line: string) => console.log(line) };
-  const result = await runKillRounds(options);
-  console.log(
-    `${engine}, seed ${seed}: ${rounds} rounds of kill -9 of one node and then of all in ${result.seconds.toFixed(0)} s: ` +
-      `${result.acknowledged} writes acknowledged, ${result.unknown} unknown, ${result.notApplied} not applied, ` +
-      `${result.wrong.length} violations`,
-  );
-  for (const sentence of result.wrong) console.log(`  VIOLATION: ${sentence}`);
-  return result.wrong.length;
-}
-
-async function flip(engine: Engine, flips: number, seed: number): Promise<number> {
-  const options = { engine, flips, seed, batchMax: 8, onBatch: (line: string) => console.log(line) };
-  const result = await runFlipRounds(options);
-  console.log(
-    `${engine}, seed ${seed}: ${result.flips} flipped bits in ${result.starts} starts in ${result.seconds.toFixed(0)} s: ` +
-      `${result.refused} failed starts, ${result.tailDropped} with a lost log tail, ${result.sound} unaffected; ` +
-      `records: ${result.damaged} corrupt, ${result.absent} missing, ${result.older} stale; ${result.wrong.length} violations`,
-  );
-  for (const sentence of result.wrong) console.log(`  VIOLATION: ${sentence}`);
-  return result.wrong.length;
-}
+  const all = [killRounds(300), flipRounds({ flips: whole('--flips', values.flips, 1), batchMax: 8 })];
+  const campaigns = positionals.length === 0 ? all : positionals.map((name) => named('campaign', name, all));
+  const engines = values.engine.split(',').map((text) => oneOf('--engine', text, ['lsm', 'btree']));
+  const sizes = { rounds: whole('--rounds', values.rounds, 1), seed: whole('--seed', values.seed, 1) };
+  return {
+    runs: engines.flatMap((engine) =>
+      campaigns.map((campaign) => ({ campaign, sizes: { ...sizes, engine } })),
+    ),
+  };
+});

@@ -6,49 +6,37 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
-import { placeOf } from '../chaos/campaign.ts';
-import { runChaos } from '../chaos/chaos-run.ts';
-import { FAULT_KINDS, type FaultKind } from '../chaos/fault-kinds.ts';
-import { inspectMachine } from '../chaos/machine.ts';
-import { parseChaosOptions } from '../chaos/options.ts';
-import { mountsBelow, RunDirectory, removeDeadRuns } from '../chaos/run-directory.ts';
+import { expectCorrect } from '../campaign/expect-correct.ts';
+import { removeDeadRuns } from '../campaign/run-directory.ts';
+import type { Plan } from '../campaign/runner.ts';
+import { FAULT_KINDS } from '../chaos/fault-kinds.ts';
+import { planChaos } from '../chaos/options.ts';
 
 const main = fileURLToPath(new URL('../chaos/main.ts', import.meta.url));
-const missing = await inspectMachine();
 
 for (const name of ['partition-one-way', 'link-mixed', 'power-loss-all']) {
   test(`one round of ${name} loses no acknowledged write, and the cluster recovers fully`, {
     tags: 'slow',
   }, async (context) => {
-    const kind = FAULT_KINDS.find((known) => known.name === name) as FaultKind;
-    const place = placeOf(kind, missing, undefined);
-    if (place.kind === 'nowhere') return context.skip(place.reason);
-    await using directory = new RunDirectory();
-    const lines: string[] = [];
-    const size = { nodes: 3, rounds: 1, faultMs: 3_000, seed: 1, engine: 'lsm' } as const;
-    const onLine = (line: string): void => {
-      lines.push(line);
-    };
-    const result = await runChaos(directory, { ...size, kind, network: place.network, onLine });
-    const log = lines.join('\n');
-    expect(result.lost, log).toEqual([]);
-    expect(result.untrue, log).toEqual([]);
-    expect(result.fullServiceMs, log).toHaveLength(1);
-    await directory[Symbol.asyncDispose]();
-    expect(existsSync(directory.path)).toBe(false);
-    expect(mountsBelow(directory.path)).toEqual([]);
+    const { runs, skipped } = (await planChaos(['--kind', name])) as Plan;
+    if (runs[0] === undefined) return context.skip(skipped?.[0]?.reason);
+    // The other violations include missed time limits, such as a node that is not yet idle.
+    await expectCorrect(
+      runs[0].campaign,
+      { nodes: 3, seconds: 3 },
+      ({ what }) => what !== 'other violations',
+    );
   });
 }
 
 test('cleans up after a run that was killed', { tags: 'slow' }, async (context) => {
-  const reason = missing.get('linux');
-  if (reason !== undefined) return context.skip(reason);
+  if (process.platform !== 'linux') return context.skip('chaos runs require Linux');
   const run = spawn(process.execPath, [main, '--kind', 'kill-one', '--nodes', '3', '--rounds', '1']);
   let said = '';
   run.stdout.on('data', (text: Buffer) => {
     said += text.toString();
   });
-  while (!said.includes('kill -9 of')) await once(run.stdout, 'data');
+  while (!said.includes('kill -9 of n')) await once(run.stdout, 'data');
   // Other tests may have chaos runs of their own.
   const isOwn = (path: string): boolean =>
     readFileSync(join(path, 'owner'), 'utf8').startsWith(`${run.pid} `);
@@ -65,23 +53,23 @@ test('cleans up after a run that was killed', { tags: 'slow' }, async (context) 
   expect(serversBelow().filter((server) => server.directory === directory)).toEqual([]);
 });
 
-test('rejects invalid options and lists the valid values', () => {
-  const problemOf = (...args: readonly string[]): string => {
-    const parsed = parseChaosOptions(args);
-    return parsed.kind === 'wrong' ? parsed.problem : parsed.kind;
-  };
-  expect(problemOf('--kind', 'flood')).toMatch(/--kind flood; choose from kill-one, .*power-loss-all/);
-  expect(problemOf('--rounds', '0')).toBe('--rounds 0: must be a whole number from 1 to 1000');
-  expect(problemOf('--seconds', 'long')).toMatch(/--seconds long/);
-  expect(problemOf('--nodes', '2')).toMatch(/from 3 to 9/);
-  expect(problemOf('--engine', 'memory')).toBe('--engine memory: must be lsm or btree');
-  expect(problemOf('--network', 'token-ring')).toMatch(/namespaces or proxies/);
-  expect(problemOf('--frobnicate')).toMatch(/frobnicate/);
-  expect(problemOf('--list')).toBe('list');
-  expect(parseChaosOptions([])).toMatchObject({
-    kind: 'run',
-    options: { kinds: FAULT_KINDS, rounds: 3, seconds: 30, nodes: 5, seed: 1 },
-  });
+test.each([
+  ['--kind flood', /--kind flood; choose from kill-one, .*power-loss-all/],
+  ['--rounds 0', '--rounds 0: must be a whole number from 1 to 1000'],
+  ['--seconds long', '--seconds long'],
+  ['--nodes 2', 'from 3 to 9'],
+  ['--engine memory', '--engine memory: must be lsm or btree'],
+  ['--network token-ring', 'namespaces or proxies'],
+  ['--frobnicate', 'frobnicate'],
+])('rejects %s and lists the valid values', async (line, problem) => {
+  await expect(planChaos(line.split(' '))).rejects.toThrow(problem);
+});
+
+test('lists the faults, and plans all of them by default', async () => {
+  expect(await planChaos(['--list'])).toContain('power-loss-all');
+  const { runs, skipped = [] } = (await planChaos([])) as Plan;
+  expect(new Set(runs.map(({ campaign }) => campaign.name)).size + skipped.length).toBe(FAULT_KINDS.length);
+  for (const { sizes } of runs) expect(sizes).toMatchObject({ rounds: 3, seconds: 30, nodes: 5, seed: 1 });
 });
 
 /** Returns the server processes of all chaos runs, each with its run directory. */

@@ -4,8 +4,9 @@ import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
-import { runFlipRounds } from '../crash/flip-rounds.ts';
-import { acknowledgedMore, runKillRounds } from '../crash/kill-rounds.ts';
+import { expectCorrect } from '../campaign/expect-correct.ts';
+import { flipRounds } from '../crash/flip-rounds.ts';
+import { acknowledgedMore, killRounds } from '../crash/kill-rounds.ts';
 import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 
@@ -18,19 +19,13 @@ for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: loses no acknowledged write when one node and then all nodes are killed under load`, {
     tags: engine === 'btree' ? ['slow'] : [],
   }, async () => {
-    const { wrong, acknowledged } = await runKillRounds({ engine, rounds: 1, seed, acknowledged: 150 });
-    expect(wrong).toEqual([]);
-    expect(acknowledged).toBeGreaterThan(50);
+    await expectCorrect(killRounds(150), { engine, seed });
   });
 
   test(`${engine}: a node with flipped bits in its files serves no corrupt data, and its peers repair it`, {
     tags: 'slow',
   }, async () => {
-    const result = await runFlipRounds({ engine, flips: 8, seed, batchMax: 6 });
-    expect(result.wrong).toEqual([]);
-    expect(result.flips).toBeGreaterThanOrEqual(8);
-    // The test proves nothing unless some flips hit live data.
-    expect(result.sound, JSON.stringify(result)).toBeLessThan(result.starts);
+    await expectCorrect(flipRounds({ flips: 8, batchMax: 6 }), { engine, seed });
   });
 }
 
@@ -38,7 +33,7 @@ test('buffered writes survive kill -9 of all nodes', {
   tags: 'slow',
 }, async () => {
   await using cluster = await RealCluster.start();
-  const writers = new CrashWorkload(cluster.nodes, {
+  await using writers = new CrashWorkload(cluster.nodes, {
     ...workload,
     durability: Durability.DURABILITY_BUFFERED,
   });
@@ -56,7 +51,7 @@ test('loses no acknowledged write under load through SIGTERM, a 5 s SIGSTOP and 
 }, async () => {
   await using cluster = await RealCluster.start();
   const [first, second, third] = cluster.nodes as readonly [RealNode, RealNode, RealNode];
-  const writers = new CrashWorkload(cluster.nodes, workload);
+  await using writers = new CrashWorkload(cluster.nodes, workload);
   writers.start();
   await acknowledgedMore(writers, 200);
 

@@ -3,37 +3,37 @@
  * the other nodes keep serving without losing acknowledged writes.
  */
 
-import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { chmodSync, cpSync, mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, cpSync, renameSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { promisify } from 'node:util';
+import { dirname, join } from 'node:path';
 import { expect, test } from 'vitest';
 import { SERVER_EXIT } from '../../src/cli/exit-code.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import { RunDirectory } from '../campaign/run-directory.ts';
+import { smallDisk } from '../chaos/disks.ts';
+import { failFsync } from '../chaos/failing-fsync.ts';
+import { inspectMachine } from '../chaos/machine.ts';
+import { runProgram } from '../chaos/program.ts';
 import { acknowledgedMore } from '../crash/kill-rounds.ts';
 import { type NodeDifference, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { CrashWorkload } from '../support/crash-workload.ts';
 
-const run = promisify(execFile);
-/** Provided by the Debian package of the same name. Tests that need it are skipped if it is missing. */
-const strace = 'strace';
 const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const all = ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
-const traceable = await succeeds(run(strace, ['-o', '/dev/null', 'true']));
-const mountable = await canMount();
+const missing = await inspectMachine(['mount', 'strace']);
+const mountable = !missing.has('mount');
 
 for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: fsync fails on one node under load`, { tags: 'slow' }, async (context) => {
-    if (!traceable) return context.skip('strace is not installed, or tracing is not permitted');
+    if (missing.has('strace')) return context.skip(missing.get('strace'));
+ await using directory = new RunDirectory();
     await using cluster = await RealCluster.start({ engine });
     const [victim, ...others] = cluster.nodes as [RealNode, RealNode, RealNode];
-    const writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 4 });
+    await using writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 4 });
     writers.start();
     await acknowledgedMore(writers, 100);
-    await using _tracer = await failEveryFsync(victim.pid as number);
+    await using _tracer = await failFsync(directory, victim.pid as number, 'all');
     await expectFailStop(
       victim,
       others,
@@ -47,15 +47,15 @@ for (const engine of ['lsm', 'btree'] as const) {
 
   test(`${engine}: the disk of one node fills up under load`, { tags: 'slow' }, async (context) => {
     if (!mountable) return context.skip('mounting a tmpfs is not permitted');
-    await using disk = await smallDisk();
-    const data = join(disk.path, 'data');
-    const of = (id: string): NodeDifference => (id === 'n1' ? { data } : {});
+    await using directory = new RunDirectory();
+ const disk = await smallDisk(directory, 'n1');
+    const of = (id: string): NodeDifference => (id === 'n1' ? { data: disk.data } : {});
     await using cluster = await RealCluster.start({ engine, of });
     const [victim, ...others] = cluster.nodes as [RealNode, RealNode, RealNode];
-    const writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 20, valueBytes: 8_000 });
+    await using writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 20, valueBytes: 8_000 });
     writers.start();
     await acknowledgedMore(writers, 50);
-    fill(join(disk.path, 'filler'));
+    disk.fill();
     // Writes to already allocated pages may still succeed, and they are durable.
     await until(async () =>
       victim.log.includes('the disk failed, so the node no longer acknowledges writes'),
@@ -67,7 +67,7 @@ for (const engine of ['lsm', 'btree'] as const) {
     expect(await victim.exited).toBe(SERVER_EXIT.storage);
     expect(victim.log).toContain('Free up disk space');
 
-    rmSync(join(disk.path, 'filler'));
+    disk.makeRoom();
     victim.start();
     await expectNothingLost(cluster, writers);
   });
@@ -77,11 +77,10 @@ test('rejects a data directory that is not writable', async (context) => {
   if (process.getuid?.() === 0 && !mountable) {
     return context.skip('root can write anywhere, and mounting a read-only tmpfs is not permitted');
   }
-  await using disk = mountable ? await smallDisk() : undefined;
-  const parent = disk?.path ?? mkdtempSync(join(tmpdir(), 'kindred-read-only-'));
-  try {
-    if (disk === undefined) chmodSync(parent, 0o500);
-    else await run('mount', ['-o', 'remount,ro', parent]);
+  await using directory = new RunDirectory();
+ const parent = mountable ? dirname((await smallDisk(directory, 'n1')).data) : directory.below('n1');
+ if (mountable) await runProgram('mount', '-o', 'remount,ro', parent);
+ else chmodSync(parent, 0o500);
     await using cluster = await RealCluster.plan({ of: () => ({ data: join(parent, 'data') }) });
     const [node] = cluster.nodes as readonly [RealNode];
     node.start();
@@ -90,9 +89,6 @@ test('rejects a data directory that is not writable', async (context) => {
       /read-only file system.*Give this user write access|permission denied.*Give this user write access/i,
     );
     expect(node.log).toContain(parent);
-  } finally {
-    if (disk === undefined) rmSync(parent, { recursive: true });
-  }
 });
 
 test('a restored node stops on SIGTERM while it waits for peers that are down', async () => {
@@ -161,7 +157,7 @@ test('rejects and explains a locked data directory, ports in use, another cluste
     third.start(flags);
     await until(async () => says.test(third.log));
     await until(async () => says.test(first.log.slice(from[0])) && says.test(second.log.slice(from[1])));
-    const writers = new CrashWorkload([first, second], {
+    await using writers = new CrashWorkload([first, second], {
       writers: 4,
       keysPerWriter: 1,
       prefix: `${flags[0]}/`,
@@ -206,7 +202,7 @@ async function expectFailStop(
   expect(victim.log).toMatch(reason);
   expect(victim.log).toContain(advice);
   expect(victim.log).toContain('the node failed and is stopping');
-  for (const node of others) expect(await Promise.race([node.exited, 'running'])).toBe('running');
+  for (const node of others) expect(node.isRunning).toBe(true);
 }
 
 /** Waits until all nodes are ready, and checks that no acknowledged write was lost. */
@@ -220,70 +216,8 @@ async function expectNothingLost(cluster: RealCluster, writers: CrashWorkload): 
   }
 }
 
-/** Makes every fsync of the process fail once this function has returned. */
-async function failEveryFsync(pid: number): Promise<AsyncDisposable> {
-  const calls = 'fsync,fdatasync,msync,sync_file_range';
-  const inject = ['-e', `trace=${calls}`, '-e', `inject=${calls}:error=EIO`];
-  const tracer = spawn(strace, ['-f', '-o', '/dev/null', ...inject, '-p', String(pid)], {
-    stdio: ['ignore', 'ignore', 'pipe'],
-  });
-  const gone = once(tracer, 'exit');
-  let said = '';
-  tracer.stderr.on('data', (text: Buffer) => {
-    said += text.toString();
-  });
-  await until(async () => new RegExp(`Process ${pid} attached`).test(said));
-  return {
-    async [Symbol.asyncDispose]() {
-      tracer.kill('SIGTERM');
-      await gone;
-    },
-  };
-}
 
-interface SmallDisk extends AsyncDisposable {
-  readonly path: string;
-}
 
-/** Mounts a 24 MiB tmpfs. */
-async function smallDisk(): Promise<SmallDisk> {
-  const path = mkdtempSync(join(tmpdir(), 'kindred-small-disk-'));
-  await run('mount', ['-t', 'tmpfs', '-o', 'size=24m', 'tmpfs', path]);
-  return {
-    path,
-    async [Symbol.asyncDispose]() {
-      await run('umount', [path]);
-      rmSync(path, { recursive: true });
-    },
-  };
-}
 
-/** Appends to the file until the file system is full. */
-function fill(path: string): void {
-  const block = Buffer.alloc(64 * 1024, 1);
-  for (;;) {
-    try {
-      writeFileSync(path, block, { flag: 'a' });
-    } catch (error) {
-      if ((error as NodeJS.ErrnoException).code === 'ENOSPC') return;
-      throw error;
-    }
-  }
-}
 
-async function canMount(): Promise<boolean> {
-  try {
-    await using disk = await smallDisk();
-    mkdirSync(join(disk.path, 'probe'));
-    return true;
-  } catch {
-    return false;
-  }
-}
 
-function succeeds(attempt: Promise<unknown>): Promise<boolean> {
-  return attempt.then(
-    () => true,
-    () => false,
-  );
-}

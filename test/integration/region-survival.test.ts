@@ -1,7 +1,7 @@
 /** Minimal versions of the multi-region campaigns. `npm run survive` runs them at full size. */
 
 import { test } from 'vitest';
-import { expectCorrect } from '../survival/expect-correct.ts';
+import { expectCorrect } from '../campaign/expect-correct.ts';
 import { regionCut } from '../survival/regions/region-cut.ts';
 import { regionLoss } from '../survival/regions/region-loss.ts';
 

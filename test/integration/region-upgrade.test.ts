@@ -2,13 +2,13 @@
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect, onTestFinished, test } from 'vitest';
 import { root } from '../../tools/command.ts';
-import { freePorts } from '../../tools/free-ports.ts';
 import { checkoutOfRelease, releaseCommits } from '../../tools/releases.ts';
-import { program } from '../support/clusters/program.ts';
-import { quickFlags, RealCluster, RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
+import { Loops } from '../support/loops.ts';
 
 const buckets = ['carts', 'locks'];
 
@@ -45,12 +45,18 @@ async function change(node: RealNode, options: string): Promise<string> {
 /** Writes new keys through the nodes in turn, and remembers those that were acknowledged. */
 class Load {
   readonly acknowledged: { readonly bucket: string; readonly key: Buffer }[] = [];
-  readonly #running: Promise<unknown>;
-  #isStopped = false;
+  readonly #loops: Loops;
 
   /** `nodes` may grow while the load runs. */
   constructor(nodes: readonly RealNode[]) {
-    this.#running = Promise.all(buckets.map((bucket) => this.#write(bucket, nodes)));
+    this.#loops = new Loops(buckets.length, async (loop, count) => {
+      const key = { bucket: buckets[loop] as string, key: Buffer.from(`key-${count}`) };
+      const { keyValue } = nodes[count % nodes.length] as RealNode;
+      // Writes fail while a node restarts.
+      const response = await keyValue.put({ key, value: { data: key.key } }).catch(() => undefined);
+      if (response !== undefined) this.acknowledged.push(key);
+      await sleep(50);
+    });
   }
 
   /** Resolves when every bucket has acknowledged more writes. */
@@ -66,20 +72,7 @@ class Load {
   }
 
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    await this.#running;
-  }
-
-  async #write(bucket: string, nodes: readonly RealNode[]): Promise<void> {
-    let count = 0;
-    // Polling paces the writes, and retries with a new key while a node restarts.
-    await until(async () => {
-      if (this.#isStopped) return true;
-      const key = { bucket, key: Buffer.from(`key-${++count}`) };
-      await nodes[count % nodes.length]?.keyValue.put({ key, value: { data: key.key } });
-      this.acknowledged.push(key);
-      return false;
-    }, Number.POSITIVE_INFINITY);
+    await this.#loops.stop();
   }
 }
 
@@ -88,18 +81,6 @@ async function restart(cluster: RealCluster, node: RealNode, checkout: string): 
   node.runsFrom(checkout);
   node.start();
   await cluster.ready();
-}
-
-async function startJoining(cluster: RealCluster, id: string): Promise<RealNode> {
-  const [client, peer, http] = (await freePorts(3)) as [number, number, number];
-  const data = join(cluster.directory, id);
-  const node = new RealNode(id, { client, peer, http }, data, [
-    ...[process.execPath, program, 'server', '--exit-with-parent', '--data', data],
-    ...['--member', `us/${id}@127.0.0.1:${client}:${peer}:${http}`],
-    ...['--join', `127.0.0.1:${cluster.nodes[0]?.ports.peer}`],
-  ]);
-  node.start();
-  return node;
 }
 
 function hasLargeValue({ data }: RealNode, text: string): boolean {
@@ -113,16 +94,12 @@ test('a 0.2.0 cluster upgrades, gains a region under load, and survives the loss
 }, async () => {
   const released = await checkoutOfRelease(releaseCommits['0.2.0']);
   await using cluster = await RealCluster.start({
-    program: join(released, 'src/main.ts'),
-    flags: [
-      ...quickFlags,
-      '--set',
-      'buckets=[{name: carts}, {name: files}, {name: locks, conflict_policy: linearizable}]',
-    ],
+    checkout: released,
+    flags: quickFlags,
+    buckets: [{ name: 'carts' }, { name: 'files' }, { name: 'locks', conflict_policy: 'linearizable' }],
   });
   const [n1, n2, n3] = cluster.nodes as [RealNode, RealNode, RealNode];
-  const serving = [...cluster.nodes];
-  const load = new Load(serving);
+  const load = new Load(cluster.nodes);
   onTestFinished(() => load.stop());
   const large = { bucket: 'files', key: Buffer.from('large') };
   await n1.keyValue.put({ key: large, value: { data: Buffer.alloc(8_192, 'secret') } });
@@ -145,28 +122,17 @@ test('a 0.2.0 cluster upgrades, gains a region under load, and survives the loss
   n3.start();
   await cluster.ready();
 
-  const us = [
-    await startJoining(cluster, 'u1'),
-    await startJoining(cluster, 'u2'),
-    await startJoining(cluster, 'u3'),
-  ];
-  await using _ = {
-    async [Symbol.asyncDispose](): Promise<void> {
-      for (const node of us) node.channel.close();
-      await Promise.all(us.map((node) => node.kill('SIGKILL')));
-    },
-  };
-  const u1 = us[0] as RealNode;
-  serving.push(...us);
+  for (const id of ['u1', 'u2', 'u3']) await cluster.join(n1, id, 'us');
+  const u1 = cluster.node('u1');
   await change(n1, '--add u1,u2,u3 --copies *:eu=3,us=3 --level local-quorum');
   await load.progress();
-  expect(cluster.nodes.map((node) => hasLargeValue(node, 'secret'))).toEqual([true, true, true]);
+  expect([n1, n2, n3].map((node) => hasLargeValue(node, 'secret'))).toEqual([true, true, true]);
   expect((await run(u1, 'bucket set files --copies us=3 --watch')).code).toBe(0);
-  expect(cluster.nodes.map((node) => hasLargeValue(node, 'secret'))).toEqual([false, false, false]);
+  expect([n1, n2, n3].map((node) => hasLargeValue(node, 'secret'))).toEqual([false, false, false]);
 
   await load.stop();
   await kindred(u1, 'region wait us');
-  await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
+  await Promise.all([n1, n2, n3].map((node) => node.kill('SIGKILL')));
   await expectRejection(
     u1,
     'cluster plan --remove-region eu --lost',

@@ -7,8 +7,6 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { releases } from '../../tools/releases.ts';
-import { longestGapMs } from '../support/clusters/availability-probe.ts';
-import { hints } from '../survival/absence.ts';
 import {
   atLeast,
   atMost,
@@ -17,13 +15,15 @@ import {
   incorrectFigures,
   shown,
   speedTarget,
-} from '../survival/campaign.ts';
+} from '../campaign/campaign.ts';
+import { expectCorrect } from '../campaign/expect-correct.ts';
+import { longestGapMs } from '../support/clusters/availability-probe.ts';
+import { MetricSamples } from '../support/clusters/metric-samples.ts';
+import { hints } from '../survival/absence.ts';
 import { crash } from '../survival/crash.ts';
 import { emptiedDisk } from '../survival/empty-disk.ts';
-import { expectCorrect } from '../survival/expect-correct.ts';
 import { histories } from '../survival/histories.ts';
 import { lock } from '../survival/lock.ts';
-import { MetricSamples } from '../survival/metric-samples.ts';
 import { oneKey } from '../survival/one-key.ts';
 import { partition } from '../survival/partition.ts';
 import { upgrade } from '../survival/upgrade.ts';

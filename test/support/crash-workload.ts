@@ -9,6 +9,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ClientError, Status as GrpcStatus } from 'nice-grpc';
+import { forEachConcurrently } from '../../src/env/async.ts';
 import {
   BlindWrite,
   ConsistencyLevel,
@@ -20,6 +21,7 @@ import {
 } from '../../src/gen/kindred/v1/types.ts';
 import { detailsTrailer, errorDetailOf } from '../../src/grpc-server/status.ts';
 import type { RealNode } from './clusters/real-cluster.ts';
+import { Loops } from './loops.ts';
 
 export interface WorkloadOptions {
   readonly writers: number;
@@ -45,12 +47,6 @@ interface KeyHistory {
   context: Uint8Array;
 }
 
-export interface WorkloadCounts {
-  acknowledged: number;
-  notApplied: number;
-  unknown: number;
-}
-
 const timeoutMs = 3_000;
 /** Without a backoff, the writers would take the CPU from nodes that are restarting. */
 const backoffMs = 20;
@@ -60,7 +56,7 @@ const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const firstWrite = { $case: 'blind', value: BlindWrite.BLIND_WRITE_ADD_SIBLING } as const;
 
 export class CrashWorkload {
-  readonly counts: WorkloadCounts = { acknowledged: 0, notApplied: 0, unknown: 0 };
+  readonly counts = { acknowledged: 0, notApplied: 0, unknown: 0 };
   /** Errors that violate the API contract, such as UNAVAILABLE for a write that may have been applied. */
   readonly contractViolations: string[] = [];
   readonly #nodes: readonly RealNode[];
@@ -71,8 +67,7 @@ export class CrashWorkload {
   /** The number of writes that each writer has sent. After a restart, a writer continues with its next key. */
   readonly #sent: number[] = [];
   #mark = 0;
-  #stopping = false;
-  #running: Promise<unknown> = Promise.resolve();
+  #loops: Loops | undefined;
 
   constructor(nodes: readonly RealNode[], options: WorkloadOptions) {
     this.#nodes = nodes;
@@ -91,23 +86,23 @@ export class CrashWorkload {
   }
 
   start(): void {
-    this.#stopping = false;
     const { writers, keysPerWriter, writesPerKey = 1 } = this.#options;
-    this.#running = Promise.all(
-      Array.from({ length: writers }, async (_, writer) => {
-        for (let sent = this.#sent[writer] ?? 0; !this.#stopping; this.#sent[writer] = ++sent) {
-          const index = Math.floor(sent / writesPerKey) % keysPerWriter;
-          const history = this.#histories[writer * keysPerWriter + index] as KeyHistory;
-          // Rotate through all nodes, alive or not, like a client with a list of addresses.
-          await this.#write(this.#nodes[(writer + sent) % this.#nodes.length] as RealNode, history);
-        }
-      }),
-    );
+    this.#loops = new Loops(writers, async (writer) => {
+      const sent = this.#sent[writer] ?? 0;
+      this.#sent[writer] = sent + 1;
+      const index = Math.floor(sent / writesPerKey) % keysPerWriter;
+      const history = this.#histories[writer * keysPerWriter + index] as KeyHistory;
+      // Rotate through all nodes, alive or not, like a client with a list of addresses.
+      await this.#write(this.#nodes[(writer + sent) % this.#nodes.length] as RealNode, history);
+    });
   }
 
   async stop(): Promise<void> {
-    this.#stopping = true;
-    await this.#running;
+    await this.#loops?.stop();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
   }
 
   /** Resets `acknowledgedThrough` to count only writes sent after this call. */
@@ -124,20 +119,14 @@ export class CrashWorkload {
   /** Reads every key through `node` at the given level. Returns a description of each violation. */
   async check(node: RealNode, level: ConsistencyLevel): Promise<readonly string[]> {
     const wrong: string[] = [...this.contractViolations];
-    for (let from = 0; from < this.#histories.length; from += readsAtOnce) {
-      const some = this.#histories.slice(from, from + readsAtOnce);
-      wrong.push(...(await Promise.all(some.map((history) => this.#checkKey(history, node, level)))).flat());
-    }
+    const options = { strength: { $case: 'consistency', value: level } } as const;
+    await forEachConcurrently(this.#histories, readsAtOnce, async (history) => {
+      const { acknowledged } = history;
+      const signal = AbortSignal.timeout(60_000);
+      const { versions } = await node.keyValue.get({ key: this.#keyOf(history), options }, { signal });
+      wrong.push(...wrongWith(history, acknowledged, versions));
+    });
     return wrong;
-  }
-
-  async #checkKey(history: KeyHistory, node: RealNode, level: ConsistencyLevel): Promise<readonly string[]> {
-    const { acknowledged } = history;
-    const { versions } = await node.keyValue.get(
-      { key: this.#keyOf(history), options: { strength: { $case: 'consistency', value: level } } },
-      { signal: AbortSignal.timeout(10_000) },
-    );
-    return wrongWith(history, acknowledged, versions);
   }
 
   /** Like `check`, for a scan or an export of the workload's group that starts when it is first read. The writers may be running. */

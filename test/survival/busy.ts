@@ -1,13 +1,14 @@
 /** One node runs at 100% CPU and also pauses for one second in every ten. No node may mark any other as FAILED. */
 
 import { readFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { pause } from '../chaos/program.ts';
+import { atLeast, type Campaign, none, shown } from '../campaign/campaign.ts';
+import { metricSum, replicasOf, startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
+import { Loops } from '../support/loops.ts';
 import { bulkWrite } from './bulk-writer.ts';
-import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
-import { type StateSeen, StateWatch } from './state-watch.ts';
-import { SurvivalCluster } from './survival-cluster.ts';
+import { type StateSeen, watchStates } from './state-watch.ts';
 
 const stallMs = 1_000;
 const everyMs = 10_000;
@@ -17,9 +18,10 @@ const batchKeys = 100;
 export const busy: Campaign = {
   name: 'busy',
   describes: 'one node runs at 100% CPU and pauses for 1 s every 10 s; no node may be marked FAILED',
-  defaults: { seconds: 1_800, keys: 2_000, rounds: 1 },
-  async run({ nodes, engine, seconds, keys: count, say }) {
-    await using cluster = await SurvivalCluster.start({ nodes, engine });
+  defaults: { seconds: 1_800, keys: 2_000 },
+  async run(options) {
+    const { nodes, seconds, keys: count, say } = options;
+    await using cluster = await startCluster(options);
     const victim = cluster.node(nodes - 1);
     const keys = Array.from({ length: count }, (_, index) => Buffer.from(`busy/${index}`));
     await bulkWrite({
@@ -29,39 +31,35 @@ export const busy: Campaign = {
       level: ConsistencyLevel.CONSISTENCY_LEVEL_ALL,
     });
     const own: Buffer[] = [];
-    for (const key of keys) if ((await cluster.replicasOf(key)).includes(victim.id)) own.push(key);
+    for (const key of keys) if ((await replicasOf(cluster, key)).includes(victim.id)) own.push(key);
     say(`reading ${own.length} keys at ONE through their replica ${victim.id}`);
     const failed: StateSeen[] = [];
     const suspected: StateSeen[] = [];
-    const watch = new StateWatch(cluster, (seen) => {
+    await using _watch = watchStates(cluster, (seen) => {
       if (seen.state === 'up') return;
       (seen.state === 'failed' ? failed : suspected).push(seen);
       say(`${seen.observer} sees ${seen.of} ${seen.state}`);
     });
     // Nodes that started late may already have been marked FAILED.
     const calledFailed = (): Promise<number> =>
-      cluster.sum('kindred_node_state_changes_total', { to: 'failed' });
+      metricSum(cluster, 'kindred_node_state_changes_total', { to: 'failed' });
     const calledBefore = await calledFailed();
-    watch.start();
-    const readers = new Readers(victim, own);
-    readers.start();
+    let reads = 0;
+    await using _readers = new Loops(readersMax, async (reader, iteration) => {
+      const served = await readBatch(victim, own, reader + iteration * readersMax);
+      reads += served;
+    });
     const startedMs = performance.now();
     const before = scheduledSecondsOf(victim);
     let pauses = 0;
-    try {
-      while (performance.now() - startedMs < seconds * 1000) {
-        await pause(everyMs - stallMs);
-        victim.signal('SIGSTOP');
-        await pause(stallMs);
-        victim.signal('SIGCONT');
-        pauses++;
-        if (pauses % 12 === 0)
-          say(`${pauses} pauses, ${suspected.length} suspicions, ${failed.length} times FAILED`);
-      }
-    } finally {
+    while (performance.now() - startedMs < seconds * 1000) {
+      await sleep(everyMs - stallMs);
+      victim.signal('SIGSTOP');
+      await sleep(stallMs);
       victim.signal('SIGCONT');
-      await readers.stop();
-      await watch.stop();
+      pauses++;
+      if (pauses % 12 === 0)
+        say(`${pauses} pauses, ${suspected.length} suspicions, ${failed.length} times FAILED`);
     }
     const tookSeconds = (performance.now() - startedMs) / 1000;
     const awakeSeconds = tookSeconds - (pauses * stallMs) / 1000;
@@ -73,57 +71,32 @@ export const busy: Campaign = {
     return [
       shown('minutes', tookSeconds / 60, '', 1),
       shown('pauses of 1 s', pauses),
-      shown('reads served by the busy node', readers.done),
+      shown('reads served by the busy node', reads),
       atLeast('CPU demand of the busy node while not paused', wanted, 70, '%'),
       shown('CPU that it received', ran, '%'),
       shown('times a node was seen SUSPECT', suspected.length),
-      atMost('times a node was seen FAILED', failed.length, 0, '', 0),
-      atMost('times a node was marked FAILED, according to metrics', changes, 0, '', 0),
+      none('times a node was seen FAILED', failed.length),
+      none('times a node was marked FAILED, according to metrics', changes),
     ];
   },
 };
 
-/** Reads a node's local keys as fast as it can respond. */
-class Readers {
-  done = 0;
-  readonly #node: RealNode;
-  readonly #keys: readonly Buffer[];
-  #stopped = false;
-  #running: Promise<unknown> = Promise.resolve();
-
-  constructor(node: RealNode, keys: readonly Buffer[]) {
-    this.#node = node;
-    this.#keys = keys;
+/** Reads a batch of the node's local keys, and returns how many it served. */
+async function readBatch({ keyValue }: RealNode, own: readonly Buffer[], from: number): Promise<number> {
+  const strength = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ONE } as const;
+  const keys = Array.from({ length: batchKeys }, (_, at) => ({
+    key: own[(from + at) % own.length] as Buffer,
+  }));
+  const signal = AbortSignal.timeout(10_000);
+  let served = 0;
+  try {
+    for await (const { status } of keyValue.batchGet({ keys, options: { strength } }, { signal }))
+      if (status === undefined) served++;
+  } catch {
+    // The node is overloaded, as intended.
+    await sleep(10);
   }
-
-  start(): void {
-    this.#running = Promise.all(Array.from({ length: readersMax }, (_, index) => this.#read(index)));
-  }
-
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    await this.#running;
-  }
-
-  async #read(index: number): Promise<void> {
-    const strength = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_ONE } as const;
-    for (let at = index; !this.#stopped; at += readersMax) {
-      const keys = Array.from({ length: batchKeys }, (_, next) => ({
-        bucket: '',
-        key: this.#keys[(at + next) % this.#keys.length] as Buffer,
-      }));
-      try {
-        const responses = this.#node.keyValue.batchGet(
-          { keys, options: { strength } },
-          { signal: AbortSignal.timeout(10_000) },
-        );
-        for await (const { status } of responses) if (status === undefined) this.done++;
-      } catch {
-        // The node is overloaded, as intended.
-        await pause(10);
-      }
-    }
-  }
+  return served;
 }
 
 /** Returns how long the node's main thread has run and how long it has waited for a core, from /proc. */

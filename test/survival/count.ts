@@ -6,21 +6,34 @@
  * the fault in that second, and can't hide a lost increment from another second.
  */
 
-import { type Language, languages, missingFor } from '../../clients/conformance/languages.ts';
-import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { pause } from '../chaos/program.ts';
-import type { RealNode } from '../support/clusters/real-cluster.ts';
-import { atLeast, atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { forEachConcurrently } from '../../src/env/async.ts';
+import {
+  atLeast,
+  atMost,
+  type Campaign,
+  type CampaignOptions,
+  type Figure,
+  none,
+  shown,
+} from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
+import type { RealCluster } from '../support/clusters/real-cluster.ts';
 import { CountingBoard } from './counting-board.ts';
-import { CountingClient } from './counting-client.ts';
+import { type LibraryClient, readCounter, startClients } from './library-client.ts';
+import { killed, paused, suffer } from './node-faults.ts';
 import { untilInSync } from './replica-comparison.ts';
-import { SurvivalCluster, waitFor } from './survival-cluster.ts';
 
 /** Most increments happen between faults, because calls pile up on a paused node. */
 const calmMs = 10_000;
 const deadMs = 2_000;
 const levelWithinMs = 600_000;
 const readAtOnce = 32;
+/** High, because calls to a paused node block until the client detects the pause. */
+const inFlight = 32;
+/** Longer than a node pause, and longer than a client needs to detect one. */
+const timeoutMs = 120_000;
+const retryMs = 100;
 /** One duplicate is allowed per this many increments. */
 const oncePer = 100_000;
 
@@ -28,92 +41,66 @@ export const count: Campaign = {
   name: 'count',
   describes:
     'clients in five languages increment counters while nodes are killed and paused; each increment must count once',
-  defaults: { seconds: 40, keys: 0, rounds: 1, increments: 1_000_000, clients: 32 },
+  defaults: { seconds: 40, rounds: 1, increments: 1_000_000, clients: 32 },
   async run(options) {
-    const { nodes, engine, say, increments = 0 } = options;
-    const chosen = await availableLanguages(say);
-    await using cluster = await SurvivalCluster.start({ nodes, engine });
-    await cluster.allUp(60_000);
+    const { say, increments = 0 } = options;
+    await using cluster = await startCluster(options);
     const board = new CountingBoard(increments);
-    const clients = await startClients(cluster, chosen, options.clients ?? 1);
-    say(`${clients.length} client processes: ${chosen.join(', ')}`);
+    await using stack = new AsyncDisposableStack();
+    const endpoints = cluster.nodes.map(({ address }) => address);
+    const clients = await startClients(options, { endpoints, timeoutMs }, stack);
     const startedMs = performance.now();
-    try {
-      const counting = Promise.all(clients.map((client) => client.count(board))).finally(() => board.end());
-      await Promise.all([counting, disturb(cluster, board, options)]);
-    } finally {
-      await Promise.all(clients.map((client) => client.end()));
-    }
+    const loops = clients.flatMap((client) =>
+      Array.from({ length: inFlight }, () => keepCounting(client, board)),
+    );
+    await Promise.all([Promise.all(loops).finally(() => board.end()), disturb(cluster, board, options)]);
     const tookSeconds = (performance.now() - startedMs) / 1000;
-    await cluster.allUp(120_000);
+    await cluster.ready();
     // A counter may not exist if all its increments failed.
     const counted = [...board.slices.values()].filter(({ acknowledged }) => acknowledged > 0);
     say(`comparing ${counted.length} counters on all replicas`);
     const counters = counted.map(({ key }) => Buffer.from(key));
     const levelMs = await untilInSync(cluster.nodes, counters, levelWithinMs);
-    const found = await readAll(cluster.nodes, [...board.slices.keys()]);
-    return figuresOf(board, found, {
-      tookSeconds,
-      levelMs,
-      languages: chosen.length,
-      clients: clients.length,
+    const found = new Map<string, number>();
+    await forEachConcurrently(board.slices.keys(), readAtOnce, async (key) => {
+      found.set(key, await readCounter(cluster.node(found.size % options.nodes), '', key));
     });
+    const languages = new Set(clients.map(({ language }) => language)).size;
+    return figuresOf(board, found, { tookSeconds, levelMs, languages, clients: clients.length });
   },
 };
 
-/** Returns the languages whose clients can run on this machine. */
-export async function availableLanguages(say: CampaignOptions['say']): Promise<readonly Language[]> {
-  const problems = await Promise.all(
-    languages.map(async (language) => (await missingFor(language)) ?? CountingClient.problemOf(language)),
-  );
-  const available = languages.filter((language, index) => {
-    if (problems[index] !== undefined) say(`skipping ${language}: ${problems[index]}`);
-    return problems[index] === undefined;
-  });
-  if (available.length === 0) throw new Error('no client is built: see clients/*/run/setup');
-  return available;
-}
-
-async function startClients(
-  { nodes }: SurvivalCluster,
-  chosen: readonly Language[],
-  wanted: number,
-): Promise<readonly CountingClient[]> {
-  const endpoints = nodes.map(({ host, ports }) => `${host}:${ports.client}`);
-  return await Promise.all(
-    Array.from({ length: wanted }, (_, index) => {
-      const language = chosen[index % chosen.length] as Language;
-      // Each client starts with a different node.
-      const own = [
-        ...endpoints.slice(index % endpoints.length),
-        ...endpoints.slice(0, index % endpoints.length),
-      ];
-      return CountingClient.start(language, `${language}-${index}`, own);
-    }),
-  );
+/** Sends one increment at a time until none remain. */
+async function keepCounting(client: LibraryClient, board: CountingBoard): Promise<void> {
+  const name = `${client.language}-${client.pid}`;
+  for (let slice = board.take(name); slice !== undefined; slice = board.take(name)) {
+    const key = Buffer.from(slice.key).toString('base64');
+    const response = await client.ask({ op: 'merge', bucket: 'default', type: 'counter', key, number: '1' });
+    slice.faults.add(board.fault);
+    if ('ok' in response) slice.acknowledged++;
+    else if (response.error['outcome'] === 'UNKNOWN') slice.unknown++;
+    else if (response.error['outcome'] === 'NOT_APPLIED') {
+      board.giveBack();
+      await sleep(retryMs);
+    } else throw new Error(`${name}: ${JSON.stringify(response.error)}`);
+  }
 }
 
 /** Alternates between killing and pausing nodes until all increments are done. */
 async function disturb(
-  cluster: SurvivalCluster,
+  cluster: RealCluster,
   board: CountingBoard,
   { seconds, say }: CampaignOptions,
 ): Promise<void> {
   for (let turn = 0; !board.isOver; turn++) {
     await calm(board, calmMs);
     if (board.isOver) return;
-    const number = turn % cluster.nodes.length;
-    const victim = cluster.node(number);
+    const victim = cluster.node(turn % cluster.nodes.length);
     const isKilled = turn % 2 === 0;
     board.fault = `${victim.id} ${isKilled ? 'killed' : 'paused'}`;
     say(`${board.fault}; ${board.left.toLocaleString('en')} increments left`);
-    if (isKilled) await victim.kill('SIGKILL');
-    else victim.signal('SIGSTOP');
-    await calm(board, isKilled ? deadMs : seconds * 1000);
-    if (isKilled) cluster.chaos.start(number);
-    else victim.signal('SIGCONT');
-    await victim.ready();
-    await cluster.allUp(120_000);
+    if (isKilled) await suffer(cluster, victim, killed, () => calm(board, deadMs));
+    else await suffer(cluster, victim, paused, () => calm(board, seconds * 1000));
     board.fault = 'no fault';
   }
 }
@@ -121,31 +108,7 @@ async function disturb(
 /** Waits for `ms` or until all increments are done. */
 async function calm(board: CountingBoard, ms: number): Promise<void> {
   const untilMs = performance.now() + ms;
-  while (!board.isOver && performance.now() < untilMs) await pause(50);
-}
-
-/** Reads the value of every counter. */
-async function readAll(
-  nodes: readonly RealNode[],
-  keys: readonly string[],
-): Promise<ReadonlyMap<string, number>> {
-  const found = new Map<string, number>();
-  const strength = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM } as const;
-  const waiting = [...keys];
-  const read = async (at: number): Promise<void> => {
-    for (let name = waiting.pop(); name !== undefined; name = waiting.pop()) {
-      const { keyValue } = nodes[at % nodes.length] as RealNode;
-      const key = { bucket: '', key: Buffer.from(name) };
-      await waitFor(`${name} is read`, 60_000, async () => {
-        const { versions } = await keyValue.get({ key, options: { strength } });
-        const body = versions[0]?.body;
-        found.set(name, Number(body?.$case === 'merged' ? (body.value.count ?? 0) : 0));
-        return true;
-      });
-    }
-  };
-  await Promise.all(Array.from({ length: readAtOnce }, (_, index) => read(index)));
-  return found;
+  while (!board.isOver && performance.now() < untilMs) await sleep(50);
 }
 
 function figuresOf(
@@ -169,10 +132,10 @@ function figuresOf(
   return [
     shown('client processes', run.clients),
     shown('client languages', run.languages),
-    atLeast('increments acknowledged', sum.acknowledged, 1, ''),
+    atLeast('increments acknowledged', sum.acknowledged, 1),
     shown('increments per second', sum.acknowledged / run.tookSeconds),
     shown('increments with unknown outcome', sum.unknown),
-    atMost('acknowledged increments lost', sum.lost, 0, '', 0),
+    none('acknowledged increments lost', sum.lost),
     shown('time until all replicas were in sync', run.levelMs / 1000, 's', 1),
     atMost('increments applied twice', sum.twice, Math.ceil(sum.acknowledged / oncePer), '', 0),
     ...[...twiceDuring].map(([during, twice]) => shown(`  during: ${during}`, twice)),

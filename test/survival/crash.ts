@@ -1,35 +1,40 @@
 /** Kills or pauses a node, and measures the failure detection time and how long the node's keys are unwritable. */
 
-import { pause } from '../chaos/program.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  atMost,
+  type Campaign,
+  type CampaignOptions,
+  type Figure,
+  shown,
+  speedTarget,
+} from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
 import { AvailabilityProbe } from '../support/clusters/availability-probe.ts';
-import { atMost, type Campaign, type CampaignOptions, type Figure, shown, speedTarget } from './campaign.ts';
-import { StateWatch } from './state-watch.ts';
-import { SurvivalCluster, waitFor } from './survival-cluster.ts';
+import type { RealCluster } from '../support/clusters/real-cluster.ts';
+import { waitFor } from '../support/clusters/until.ts';
+import { untilFailed } from './state-watch.ts';
 
 const failedWithinMs = 10_000;
 const routedAroundWithinMs = 2_000;
 /** Longer than the guarantee, so that a violation shows how late the detection was. */
-const awaitedMs = 30_000;
+const awaitedMs = 60_000;
 const calmMs = 1_000;
 
 export const crash: Campaign = {
   name: 'crash',
   describes: 'kill -9 of each node in turn, then SIGSTOP of each until all others detect it',
-  defaults: { seconds: 0, keys: 4, rounds: 5 },
+  defaults: { keys: 4, rounds: 5 },
   async run(options) {
-    await using cluster = await SurvivalCluster.start(options);
-    const watch = new StateWatch(cluster);
+    await using cluster = await startCluster(options);
     const probe = new AvailabilityProbe(cluster.nodes, { keysPerNode: options.keys });
-    watch.start();
     await probe.start();
     try {
-      const killed = await rounds(cluster, watch, probe, options, 'SIGKILL');
-      const stopped = await rounds(cluster, watch, probe, options, 'SIGSTOP');
+      const killed = await rounds(cluster, probe, options, 'SIGKILL');
+      const stopped = await rounds(cluster, probe, options, 'SIGSTOP');
       return [...figuresOf('kill -9', killed, true), ...figuresOf('SIGSTOP', stopped, false)];
     } finally {
-      for (const node of cluster.nodes) node.signal('SIGCONT');
       await probe.stop();
-      await watch.stop();
     }
   },
 };
@@ -42,8 +47,7 @@ interface Seen {
 }
 
 async function rounds(
-  cluster: SurvivalCluster,
-  watch: StateWatch,
+  cluster: RealCluster,
   probe: AvailabilityProbe,
   { rounds: count, keys, say }: CampaignOptions,
   signal: 'SIGKILL' | 'SIGSTOP',
@@ -51,19 +55,17 @@ async function rounds(
   const failedMs: number[] = [];
   const unavailableMs: number[] = [];
   for (let round = 0; round < count; round++) {
-    const number = round % cluster.nodes.length;
-    const victim = cluster.node(number);
+    const victim = cluster.node(round % cluster.nodes.length);
     const others = cluster.others(victim);
-    await pause(calmMs);
+    await sleep(calmMs);
     const fromMs = performance.now();
     if (signal === 'SIGKILL') await victim.kill('SIGKILL');
     else victim.signal('SIGSTOP');
     const downMs = performance.now();
-    const seen = (): readonly (number | undefined)[] => watch.firstSeenMs(victim, 'failed', fromMs, others);
-    await waitFor(`all see ${victim.id} FAILED`, awaitedMs, async () => !seen().includes(undefined));
-    failedMs.push(Math.max(...seen().map((ms) => ms as number)));
+    await untilFailed(others, [victim], awaitedMs);
+    failedMs.push(performance.now() - fromMs);
     // A paused node's keys can stay blocked a little longer than failure detection takes.
-    await pause(2 * calmMs);
+    await sleep(2 * calmMs);
     await waitFor(
       `${victim.id}'s keys are writable`,
       awaitedMs,
@@ -75,10 +77,9 @@ async function rounds(
       `${signal} of ${victim.id}: FAILED everywhere after ${Math.round(failedMs.at(-1) as number)} ms, ` +
         `its keys were unwritable for up to ${Math.round(longestMs)} ms (median ${Math.round(medianMs)} ms)`,
     );
-    if (signal === 'SIGKILL') cluster.chaos.start(number);
+    if (signal === 'SIGKILL') victim.start();
     else victim.signal('SIGCONT');
-    await victim.ready();
-    await cluster.allUp(60_000);
+    await cluster.ready();
   }
   return { failedMs, unavailableMs };
 }

@@ -4,12 +4,13 @@ import { fill, plainLoad } from '../../bench/commands/load.ts';
 import { startDriver } from '../../bench/load/driver.ts';
 import { keyName } from '../../bench/load/request-template.ts';
 import { epochMs } from '../../bench/measurement.ts';
+import { atLeast, atMost, type Campaign, none, shown, speedTarget } from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
-import { atLeast, atMost, type Campaign, shown, speedTarget } from './campaign.ts';
-import { emptyDisk, startLinearizable } from './linearizable-cluster.ts';
-import { waitFor } from './survival-cluster.ts';
+import { emptyDisk } from './node-faults.ts';
 
 const votesWithinSeconds = 60;
 const operationsPerSecond = 500;
@@ -18,7 +19,6 @@ const completedPerSecondMin = 0.9 * operationsPerSecond;
 const copiedShareMin = 0.8;
 const copies = 3;
 const sampledKeys = 500;
-const readWithinMs = 60_000;
 const { valueBytes } = plainLoad;
 const { name: bucket } = linearizableBucket;
 
@@ -26,18 +26,22 @@ export const emptiedDisk: Campaign = {
   name: 'empty-disk',
   describes:
     'a node with many linearizable keys restarts with an empty disk under load; it must vote again within 60 s',
-  defaults: { seconds: votesWithinSeconds, keys: 1_000_000, rounds: 1 },
-  async run({ nodes, engine, keys, seconds, say }) {
-    await using cluster = await startLinearizable({ nodes, engine });
+  defaults: { seconds: votesWithinSeconds, keys: 1_000_000 },
+  async run(options) {
+    const { nodes, keys, seconds, say } = options;
+    await using cluster = await startCluster(options, { buckets: [linearizableBucket] });
     const victim = cluster.node(0);
     const others = cluster.others(victim);
-    await fill({ endpoints: cluster.nodes.map(endpointOf) }, { target: 'kindred', keys, valueBytes, bucket });
+    await fill(
+      { endpoints: cluster.nodes.map(({ address }) => address) },
+      { target: 'kindred', keys, valueBytes, bucket },
+    );
     say(`${keys.toLocaleString('en')} keys written; wiping the disk of ${victim.id}`);
     const driver = await startDriver({
       ...plainLoad,
       kind: 'load',
       target: 'kindred',
-      endpoints: others.map(endpointOf),
+      endpoints: others.map(({ address }) => address),
       connections: others.length,
       bucket,
       keys,
@@ -60,14 +64,14 @@ export const emptiedDisk: Campaign = {
     const gone = await countGone(reader, keys);
     const copied = [...victim.log.matchAll(/copied (\d+) linearizable keys/g)].at(-1)?.[1] ?? 0;
     return [
-      atLeast('operations completed', operations, 1, ''),
-      speedTarget(atLeast('operations per second', operations / seconds, completedPerSecondMin, '')),
+      atLeast('operations completed', operations, 1),
+      speedTarget(atLeast('operations per second', operations / seconds, completedPerSecondMin)),
       shown('operations that failed', failures),
       shown('operations not sent because too many were in flight', shed),
-      atLeast('keys copied in bulk', Number(copied), (copiedShareMin * keys * copies) / nodes, ''),
+      atLeast('keys copied in bulk', Number(copied), (copiedShareMin * keys * copies) / nodes),
       speedTarget(atMost('time until the new store votes', ms / 1000, votesWithinSeconds, 's')),
-      atMost('sampled keys missing from the new store when it votes', lacking, 0, '', 0),
-      atMost('sampled keys lost after another node was killed', gone, 0, '', 0),
+      none('sampled keys missing from the new store when it votes', lacking),
+      none('sampled keys lost after another node was killed', gone),
     ];
   },
 };
@@ -87,20 +91,12 @@ async function countLacking(owner: RealNode, keys: number): Promise<number> {
   return lacking;
 }
 
-function endpointOf({ host, ports }: RealNode): string {
-  return `${host}:${ports.client}`;
-}
-
 /** Throws if a key of the sample cannot be read. */
-async function countGone({ keyValue }: RealNode, keys: number): Promise<number> {
+async function countGone(node: RealNode, keys: number): Promise<number> {
   let gone = 0;
   for (const name of sampleOf(keys)) {
-    const key = { bucket, key: Buffer.from(name) };
-    await waitFor(`${name} is read`, readWithinMs, async () => {
-      const { versions } = await keyValue.get({ key });
-      if (versions.length === 0) gone++;
-      return true;
-    });
+    const { versions } = await retryingClient(node).get({ key: { bucket, key: Buffer.from(name) } });
+    if (versions.length === 0) gone++;
   }
   return gone;
 }

@@ -1,19 +1,19 @@
 /** Changes a cluster's membership with the operator commands while clients read and write. */
 
 import { checkoutOfRelease, type Release, releaseCommits, releases } from '../../tools/releases.ts';
+import type { Campaign } from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import type { Campaign } from './campaign.ts';
 import { GrowingWorld } from './growing-world.ts';
-import { SurvivalCluster } from './survival-cluster.ts';
 import { present, replaceProgram } from './upgrade.ts';
 
 export const grow: Campaign = {
   name: 'grow',
   describes:
     'adds, removes and replaces a node at 50% CPU load; measures the data moved and the effect on clients',
-  defaults: { seconds: 10, keys: 20_000, rounds: 1, nodes: 3 },
+  defaults: { seconds: 10, keys: 20_000, nodes: 3 },
   async run(options) {
-    await using cluster = await SurvivalCluster.start(options);
+    await using cluster = await startCluster(options);
     await using world = await GrowingWorld.start(cluster, options);
     const { growing } = world;
     await world.see(() => growing.add());
@@ -35,9 +35,9 @@ export const growResize: Campaign = {
   name: 'grow --resize',
   describes:
     'grows from one node to nine and shrinks to three, one node at a time and without restarts, until the first six are gone',
-  defaults: { seconds: 1, keys: 1_000, rounds: 1, nodes: 1 },
+  defaults: { seconds: 1, keys: 1_000, nodes: 1 },
   async run(options) {
-    await using cluster = await SurvivalCluster.start(options);
+    await using cluster = await startCluster(options);
     await using world = await GrowingWorld.start(cluster, options, partForNine);
     const { growing } = world;
     while (growing.members.length < nodesMost) await world.see(() => growing.add());
@@ -51,10 +51,10 @@ export const growUpgraded: Campaign = {
   name: 'grow --upgrade',
   describes:
     'upgrades an earlier release node by node, keeping its data and configuration, and then adds a node',
-  defaults: { seconds: 5, keys: 5_000, rounds: 1, nodes: 3 },
+  defaults: { seconds: 5, keys: 5_000, nodes: 3 },
   async run(options) {
     const checkout = await checkoutOfRelease(releaseCommits[options.from ?? (releases.at(-1) as Release)]);
-    await using cluster = await SurvivalCluster.start({ ...options, checkout, withFile: true });
+    await using cluster = await startCluster(options, { checkout, withFile: true });
     await using world = await GrowingWorld.start(cluster, options);
     for (const number of cluster.nodes.keys()) await replaceProgram(cluster, number, present, options.say);
     await world.see(() => world.growing.add());

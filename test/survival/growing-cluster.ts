@@ -1,23 +1,14 @@
 /** Changes membership with `kindred server --join` and `kindred cluster`, and records the progress of each change. */
 
 import { rmSync } from 'node:fs';
-import { createClient } from 'nice-grpc';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { epochMs } from '../../bench/measurement.ts';
-import {
-  ChangeStep,
-  ClusterChange_State,
-  ClusterServiceDefinition,
-  type ClusterStatus,
-  MemberState,
-} from '../../src/gen/kindred/v1/cluster.ts';
-import { runCommand } from '../../tools/command.ts';
-import { pause } from '../chaos/program.ts';
-import { program } from '../support/clusters/program.ts';
-import type { RealNode } from '../support/clusters/real-cluster.ts';
-import { type SurvivalCluster, waitFor } from './survival-cluster.ts';
+import { ChangeStep, ClusterChange_State, MemberState } from '../../src/gen/kindred/v1/cluster.ts';
+import { metricSum, runKindred } from '../campaign/campaign-cluster.ts';
+import type { RealCluster, RealNode } from '../support/clusters/real-cluster.ts';
+import { waitFor } from '../support/clusters/until.ts';
 
 const pollMs = 200;
-const askMs = 5_000;
 const changeMsMax = 1_800_000;
 const processMsMax = 120_000;
 
@@ -49,13 +40,13 @@ export interface ChangeSeen {
 export class GrowingCluster {
   /** The current members. The array is updated in place. */
   readonly members: RealNode[];
-  readonly #cluster: SurvivalCluster;
+  readonly #cluster: RealCluster;
   readonly #say: (line: string) => void;
   readonly #onMembers: (came: RealNode | undefined) => void;
 
   /** `onMembers` is called when clients need new endpoints, and receives the new node if one joined. */
   constructor(
-    cluster: SurvivalCluster,
+    cluster: RealCluster,
     say: (line: string) => void,
     onMembers: (came: RealNode | undefined) => void,
   ) {
@@ -78,7 +69,7 @@ export class GrowingCluster {
       goes: node,
       touchedMs,
     });
-    const code = await Promise.race([node.exited, pause(processMsMax)]);
+    const code = await Promise.race([node.exited, sleep(processMsMax)]);
     if (code !== 0) throw new Error(`${node.id} was removed and exited with ${code}:\n${node.log}`);
     return seen;
   }
@@ -98,9 +89,9 @@ export class GrowingCluster {
 
   /** Starts a node and waits until all members list it as waiting to join. */
   async #startWaiting(): Promise<RealNode> {
-    const node = await this.#cluster.chaos.join(this.members[0] as RealNode);
+    const node = await this.#cluster.join(this.members[0] as RealNode);
     await waitFor(`all members list ${node.id} as waiting`, processMsMax, async () => {
-      const all = await Promise.all(this.members.map((member) => statusOf(member)));
+      const all = await Promise.all(this.members.map((member) => member.clusterStatus()));
       return all.every(({ members }) =>
         members.some(({ id, state }) => id === node.id && state === MemberState.MEMBER_STATE_WAITING),
       );
@@ -120,7 +111,8 @@ export class GrowingCluster {
   ): Promise<ChangeSeen> {
     const { node, comes, goes, touchedMs } = of;
     const plan = await this.#plan(flags);
-    const repaired = (): Promise<number> => this.#cluster.sum('kindred_comparison_repaired_keys_total');
+    const repaired = (): Promise<number> =>
+      metricSum(this.#cluster, 'kindred_comparison_repaired_keys_total');
     const repairedBefore = await repaired();
     const appliedMs = epochMs();
     const { mapNumber } = (await this.#command('apply', plan.id)) as { readonly mapNumber: number };
@@ -151,12 +143,7 @@ export class GrowingCluster {
   }
 
   async #command(...args: readonly string[]): Promise<unknown> {
-    const endpoints = this.members.flatMap(({ host, ports }) => ['--endpoint', `${host}:${ports.client}`]);
-    const all = [program, 'cluster', ...args, '--json', '--timeout', '30s', ...endpoints];
-    const { exitCode, output } = await runCommand(process.execPath, all);
-    if (exitCode !== 0)
-      throw new Error(`kindred cluster ${args.join(' ')} exited with ${exitCode}: ${output}`);
-    return JSON.parse(output.slice(output.indexOf('{')));
+    return JSON.parse(await runKindred(this.members, 'cluster', ...args, '--json', '--timeout', '30s'));
   }
 
   #come(node: RealNode): void {
@@ -176,13 +163,6 @@ async function unexpectedExit(nodes: readonly RealNode[]): Promise<never> {
   throw new Error(`${node.id} exited unexpectedly with ${code}:\n${node.log}`);
 }
 
-async function statusOf(node: RealNode): Promise<ClusterStatus> {
-  const service = createClient(ClusterServiceDefinition, node.channel);
-  const { status } = await service.getClusterStatus({}, { signal: AbortSignal.timeout(askMs) });
-  if (status === undefined) throw new Error('assertion failed: the response has no status');
-  return status;
-}
-
 /** Polls a change until it completes. */
 async function watched(
   through: RealNode,
@@ -195,7 +175,7 @@ async function watched(
   let reported = '';
   let lookedMs = fromMs;
   for (;;) {
-    const status = await statusOf(through).catch(() => undefined);
+    const status = await through.clusterStatus().catch(() => undefined);
     const nowMs = epochMs();
     for (const { id, progress } of status?.members ?? [])
       records.set(id, Math.max(records.get(id) ?? 0, progress?.records ?? 0));
@@ -222,6 +202,6 @@ async function watched(
       );
     }
     lookedMs = nowMs;
-    await pause(pollMs);
+    await sleep(pollMs);
   }
 }

@@ -1,7 +1,8 @@
 import { expect, test } from 'vitest';
-import type { Figure } from './campaign.ts';
+import type { Figure } from '../campaign/campaign.ts';
+import { findingFigures } from '../chaos/chaos-load.ts';
 import type { ChangeSeen } from './growing-cluster.ts';
-import { assessmentFigures, changeFigures, worstFigures } from './growing-world.ts';
+import { changeFigures, worstFigures } from './growing-world.ts';
 import type { ResponseLog } from './response-log.ts';
 
 /** Builds ten seconds of one read and one write every 10 ms. From the fifth second on, they take `laterMs`. */
@@ -57,15 +58,13 @@ test('checks the worst value of each measurement across several changes', () => 
 test('reports each kind of violation, and fails a run that checked nothing', () => {
   const counts = { acknowledged: 500, unknown: 0, notApplied: 0, readsDone: 500, readsFailed: 0 };
   const none = { lost: [], untrue: [], other: [] };
-  expect(broken(assessmentFigures(none, { counts }, 0))).toEqual([]);
+  expect(broken(findingFigures(none, counts))).toEqual([]);
   const other = ['quorum-reads-never-go-back: default/k: read 7 knew', 'replicas-converge: default/k: n1'];
   const all = { lost: ['acknowledged-not-lost: default/k'], untrue: ['error-reports: default/k'], other };
-  expect(broken(assessmentFigures(all, { counts: { ...counts, readsDone: 0 } }, 1))).toEqual([
+  expect(broken(findingFigures(all, { ...counts, readsDone: 0 }))).toEqual([
     'checked reads that succeeded',
     'acknowledged writes lost',
-    'preloaded keys that cannot be read',
     'errors with an incorrect outcome',
-    'non-monotonic reads at QUORUM',
     'other violations',
   ]);
 });

@@ -4,16 +4,15 @@
  */
 
 import { availableParallelism } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { coresBusy } from '../../bench/machine.ts';
-import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
-import { ChaosLoad, type Findings } from '../chaos/chaos-load.ts';
-import { pause } from '../chaos/program.ts';
+import { atMost, type CampaignOptions, type Figure, none, shown } from '../campaign/campaign.ts';
+import { ChaosLoad, findingFigures } from '../chaos/chaos-load.ts';
+import type { RealCluster } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
-import { atLeast, atMost, type CampaignOptions, type Figure, shown } from './campaign.ts';
 import { type ChangeSeen, GrowingCluster } from './growing-cluster.ts';
 import { noticedIn, type ResponseLog } from './response-log.ts';
 import { SteadyLoad } from './steady-load.ts';
-import type { SurvivalCluster } from './survival-cluster.ts';
 
 const valueBytes = 100;
 const peakMs = 4_000;
@@ -25,7 +24,6 @@ const calmMs = 1_000;
 const movedMax = 1.2;
 const changeSecondsMax = 60;
 const bothSecondsMax = 5;
-const sentencesMax = 10;
 
 export class GrowingWorld {
   readonly growing: GrowingCluster;
@@ -36,7 +34,7 @@ export class GrowingWorld {
   #peak = 0;
   #perSecond = 0;
 
-  private constructor(cluster: SurvivalCluster, options: CampaignOptions) {
+  private constructor(cluster: RealCluster, options: CampaignOptions) {
     this.#options = options;
     this.#steady = new SteadyLoad({ keys: options.keys, valueBytes });
     this.growing = new GrowingCluster(cluster, options.say, (came) => {
@@ -44,7 +42,6 @@ export class GrowingWorld {
       if (came !== undefined) this.checked.reach(came);
     });
     this.checked = new ChaosLoad(this.growing.members, {
-      clusterId: CHAOS_CLUSTER_ID,
       random: new SeededRandom(options.seed),
       pauseMs: checkedPauseMs,
       membersChange: true,
@@ -53,7 +50,7 @@ export class GrowingWorld {
 
   /** Preloads the cluster, and starts enough load to keep the given fraction of the cores busy. */
   static async start(
-    cluster: SurvivalCluster,
+    cluster: RealCluster,
     options: CampaignOptions,
     part: number = 0.5,
   ): Promise<GrowingWorld> {
@@ -94,7 +91,7 @@ export class GrowingWorld {
     this.#perSecond = part * this.#peak;
     for (;;) {
       await this.#steady.begin(members, this.#perSecond);
-      await pause(calmMs);
+      await sleep(calmMs);
       const busy = (await coresBusy(busyMs)) / availableParallelism();
       if (busy <= 1.1 * part || this.#perSecond < 2 * perSecondMin) return busy;
       await this.#steady.end();
@@ -106,7 +103,7 @@ export class GrowingWorld {
   async see(change: () => Promise<ChangeSeen>): Promise<void> {
     const { seconds, say } = this.#options;
     await this.checked.startRound(this.#seen.length + 2);
-    await pause(calmMs + seconds * 1000);
+    await sleep(calmMs + seconds * 1000);
     const seen = await change();
     this.#seen.push(seen);
     say(`${seen.name}: ${((seen.endedMs - seen.appliedMs) / 1000).toFixed(1)} s, ${seen.moved} records`);
@@ -118,11 +115,7 @@ export class GrowingWorld {
     const responses = await this.#steady.end();
     await this.checked.stop();
     const gone = await this.#steady.countGone(this.growing.members);
-    say(`checking the histories of ${this.checked.keys} keys`);
-    const findings = await this.checked.check();
-    const { lost, untrue, other } = findings;
-    for (const sentence of [...lost, ...untrue, ...other].slice(0, sentencesMax))
-      say(`VIOLATION: ${sentence}`);
+    const findings = await this.checked.check(say);
     const records = keys + this.checked.keys;
     return [
       shown('peak throughput', this.#peak, 'operations/s'),
@@ -130,7 +123,8 @@ export class GrowingWorld {
       ...(together === undefined
         ? this.#seen.flatMap((seen) => changeFigures(seen, responses, { records, seconds }))
         : worstFigures(together, this.#seen, responses, records)),
-      ...assessmentFigures(findings, this.checked, gone),
+      ...findingFigures(findings, this.checked.counts),
+      none('preloaded keys that cannot be read', gone),
     ];
   }
 
@@ -202,23 +196,5 @@ export function worstFigures(
       'ms',
     ),
     shown('failed calls', `${failed} of ${operations + failed}`),
-  ];
-}
-
-/** Reports the checkers' findings and the number of operations that they checked. */
-export function assessmentFigures(
-  { lost, untrue, other }: Findings,
-  { counts }: Pick<ChaosLoad, 'counts'>,
-  gone: number,
-): readonly Figure[] {
-  const wentBack = other.filter((sentence) => sentence.startsWith('quorum-reads-never-go-back'));
-  return [
-    atLeast('checked writes that were acknowledged', counts.acknowledged, 100, ''),
-    atLeast('checked reads that succeeded', counts.readsDone, 100, ''),
-    atMost('acknowledged writes lost', lost.length, 0, '', 0),
-    atMost('preloaded keys that cannot be read', gone, 0, '', 0),
-    atMost('errors with an incorrect outcome', untrue.length, 0, '', 0),
-    atMost('non-monotonic reads at QUORUM', wentBack.length, 0, '', 0),
-    atMost('other violations', other.length - wentBack.length, 0, '', 0),
   ];
 }

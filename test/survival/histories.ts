@@ -1,16 +1,19 @@
 /** Runs the simulator's clients against linearizable keys on real nodes during faults, and checks each key's history. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { systemEnv } from '../../src/env/system-env.ts';
-import { CHAOS_CLUSTER_ID } from '../chaos/chaos-cluster.ts';
+import { atLeast, atMost, type Campaign, type CampaignOptions, none, shown } from '../campaign/campaign.ts';
+import { cuttableNetwork, startCluster } from '../campaign/campaign-cluster.ts';
+import type { ChaosNetwork } from '../chaos/network.ts';
 import { checkLinearizableKeys } from '../checkers/linearizable-keys.ts';
+import { clusterId, type RealCluster } from '../support/clusters/real-cluster.ts';
 import { SeededRandom } from '../support/fakes/seeded-random.ts';
+import { Loops } from '../support/loops.ts';
 import { WorkloadClient, type WorkloadClientDependencies } from '../workload/client.ts';
 import { GrpcTransport } from '../workload/grpc-transport.ts';
 import { HistoryRecorder } from '../workload/history-recorder.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
-import { atLeast, atMost, type Campaign, type CampaignOptions, shown } from './campaign.ts';
-import { changeWeight, emptyDisk, nodeFaults, startLinearizable, suffer } from './linearizable-cluster.ts';
-import type { SurvivalCluster } from './survival-cluster.ts';
+import { changeWeight, emptyDisk, isolated, killed, paused, suffer } from './node-faults.ts';
 
 const clientsOfRace = 5;
 const keysOfRace = 3;
@@ -26,36 +29,22 @@ export const histories: Campaign = {
   name: 'histories',
   describes:
     'clients race on linearizable keys during kills, pauses, network cuts, disk wipes and rebalancing; each history must be linearizable',
-  defaults: { seconds: 3, keys: 1_000, rounds: 1 },
+  defaults: { seconds: 3, keys: 1_000 },
   async run(options) {
-    const { nodes, engine, keys, rounds, seed, say } = options;
-    await using cluster = await startLinearizable({ nodes, engine, cuttable: true });
+    const { keys, rounds, seed, say } = options;
+    await using network = await cuttableNetwork(options);
+    await using cluster = await startCluster(options, { buckets: [linearizableBucket], network });
     const env = systemEnv();
-    const recorder = new HistoryRecorder({ clock: env.clock, clusterId: CHAOS_CLUSTER_ID });
-    const transports = cluster.nodes.map(
-      ({ id, host, ports }) => new GrpcTransport({ node: id, address: `${host}:${ports.client}` }, env),
-    );
+    const recorder = new HistoryRecorder({ clock: env.clock, clusterId });
+    const transports = cluster.nodes.map(({ id, address }) => new GrpcTransport({ node: id, address }, env));
     const random = new SeededRandom(seed);
     let races = 0;
     let roundsDone = 0;
-    let hasFailed = false;
-    const isOver = (): boolean => hasFailed || (races * keysOfRace >= keys && roundsDone >= rounds);
-    const raceInTurn = async (): Promise<void> => {
-      while (!isOver()) await race(races++, random, { env, recorder, transports });
-    };
-    const disturbInTurn = async (): Promise<void> => {
-      for (; !isOver(); roundsDone++) await disturb(cluster, roundsDone, options);
-    };
-    const ends = await Promise.allSettled(
-      [disturbInTurn(), ...Array.from({ length: racesAtOnce }, raceInTurn)].map((task) =>
-        task.catch((error: unknown) => {
-          hasFailed = true;
-          throw error;
-        }),
-      ),
-    );
+    await using racing = new Loops(racesAtOnce, () => race(races++, random, { env, recorder, transports }));
+    while (racing.isRunning && (races * keysOfRace < keys || roundsDone < rounds))
+      await disturb(cluster, network, roundsDone++, options);
+    await racing.stop();
     for (const transport of transports) transport.close();
-    for (const end of ends) if (end.status === 'rejected') throw end.reason;
     const attempts = recorder.keyAttempts;
     say(`checking ${attempts.length.toLocaleString('en')} operations`);
     const { violations, undecided } = checkLinearizableKeys(attempts, clockErrorMs);
@@ -64,9 +53,9 @@ export const histories: Campaign = {
     return [
       shown('histories', races * keysOfRace),
       shown('operations', attempts.length),
-      atLeast('writes that were applied', applied, attempts.length / 10, ''),
+      atLeast('writes that were applied', applied, attempts.length / 10),
       shown('rounds of all five faults', roundsDone),
-      atMost('violations', violations.length, 0, '', 0),
+      none('violations', violations.length),
       atMost(
         'histories with an inconclusive check',
         undecided,
@@ -99,14 +88,15 @@ async function race(
 
 /** Injects one fault of each kind. Each round starts with a different node. */
 async function disturb(
-  cluster: SurvivalCluster,
+  cluster: RealCluster,
+  network: ChaosNetwork,
   round: number,
   { nodes, seconds, say }: CampaignOptions,
 ): Promise<void> {
   let number = round % nodes;
-  for (const fault of nodeFaults) {
-    say(`${cluster.node(number).id}: ${fault}`);
-    await suffer(cluster, { fault, number, ms: seconds * 1000 });
+  for (const fault of [killed, paused, isolated(cluster, network)]) {
+    say(`${cluster.node(number).id}: ${fault.name}`);
+    await suffer(cluster, cluster.node(number), fault, () => sleep(seconds * 1000));
     number = (number + 1) % nodes;
   }
   say(`${cluster.node(number).id}: disk wipe`);

@@ -4,13 +4,14 @@
  */
 
 import { randomBytes, randomInt } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ClientError } from 'nice-grpc';
-import { pause } from '../chaos/program.ts';
+import { atLeast, atMost, type Campaign, none, shown } from '../campaign/campaign.ts';
+import { cuttableNetwork, startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
+import { waitFor } from '../support/clusters/until.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
-import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
-import { type NodeFault, nodeFaults, startLinearizable, suffer } from './linearizable-cluster.ts';
-import { waitFor } from './survival-cluster.ts';
+import { isolated, killed, paused, suffer } from './node-faults.ts';
 
 /**
  * A write to an unresponsive leader blocks until the client times out. The timeouts vary, because otherwise all clients would give
@@ -27,35 +28,36 @@ export const linearizable: Campaign = {
   describes:
     'compare-and-set while leaders are killed, paused and partitioned; writes must resume within 2 s, and each must count once',
   defaults: { seconds: 5, keys: 3, rounds: 5, clients: 50 },
-  async run({ nodes, engine, seconds, keys: count, rounds, clients: wanted = count, say }) {
-    await using cluster = await startLinearizable({ nodes, engine, cuttable: true });
+  async run(options) {
+    const { seconds, keys: count, rounds, clients: wanted = count, say } = options;
+    await using network = await cuttableNetwork(options);
+    await using cluster = await startCluster(options, { buckets: [linearizableBucket], network });
     const clientsOfKey = Math.ceil(wanted / count);
     const keys = Array.from({ length: count }, (_, index) => new AddedKey(`added/${index}`));
     const ended = new AbortController();
     const clients = keys.flatMap((key) =>
       Array.from({ length: clientsOfKey }, (_, index) => key.add(cluster.nodes, index, ended.signal)),
     );
-    const longest = new Map<NodeFault, number>();
+    const longest = new Map<string, number>();
     let contendedMost = 0;
     try {
       await waitFor('every key is written', 60_000, async () =>
         keys.every(({ acknowledged }) => acknowledged > 0),
       );
       for (let round = 0; round < rounds; round++) {
-        for (const fault of nodeFaults) {
+        for (const fault of [killed, paused, isolated(cluster, network)]) {
           const { leader } = keys[round % count] as AddedKey;
-          const number = cluster.nodes.findIndex(({ id }) => id === leader);
           for (const key of keys) key.watch();
-          let withoutMs = 0;
-          await suffer(cluster, { fault, number, ms: seconds * 1000 }, () => {
-            withoutMs = Math.max(...keys.map((key) => key.longestWithoutMs()));
+          const withoutMs = await suffer(cluster, cluster.node(leader), fault, async () => {
+            await sleep(seconds * 1000);
+            return Math.max(...keys.map((key) => key.longestWithoutMs()));
           });
           const contended = keys.reduce((sum, key) => sum + key.contended, 0);
           say(
-            `${leader}, ${fault}: longest write gap ${Math.round(withoutMs)} ms, ${contended} writes interrupted`,
+            `${leader}, ${fault.name}: longest write gap ${Math.round(withoutMs)} ms, ${contended} writes interrupted`,
           );
           contendedMost = Math.max(contendedMost, contended);
-          longest.set(fault, Math.max(longest.get(fault) ?? 0, withoutMs));
+          longest.set(fault.name, Math.max(longest.get(fault.name) ?? 0, withoutMs));
         }
       }
     } finally {
@@ -77,15 +79,15 @@ export const linearizable: Campaign = {
     }
     const without = "longest gap in a key's acknowledged writes after";
     return [
-      atLeast('additions acknowledged', sum.acknowledged, 1, ''),
+      atLeast('additions acknowledged', sum.acknowledged, 1),
       shown('additions with unknown outcome', sum.unknown),
       ...[...longest].map(([fault, ms]) =>
         atMost(`${without} ${fault}`, ms / 1000, withoutWriteSeconds, 's'),
       ),
       atMost('most writes interrupted by leader changes in one fault', contendedMost, wanted, '', 0),
-      atMost('acknowledged additions lost', sum.lost, 0, '', 0),
-      atMost('additions applied twice', sum.twice, 0, '', 0),
-      atMost('revisions that did not increase', sum.older, 0, '', 0),
+      none('acknowledged additions lost', sum.lost),
+      none('additions applied twice', sum.twice),
+      none('revisions that did not increase', sum.older),
     ];
   },
 };
@@ -140,7 +142,7 @@ class AddedKey {
     const node = (): RealNode => nodes[at % nodes.length] as RealNode;
     const moveOn = async (): Promise<void> => {
       at++;
-      await pause(10);
+      await sleep(10);
     };
     while (!ended.aborted) {
       const seen = await this.read(node()).catch(() => undefined);

@@ -5,11 +5,11 @@
 
 import { type ChildProcess, fork } from 'node:child_process';
 import { endWithThisProcess } from '../../bench/targets/child-processes.ts';
+import { atLeast, type Campaign, none, shown } from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
+import { waitFor } from '../support/clusters/until.ts';
 import { linearizableBucket } from '../workload/workload-buckets.ts';
-import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
-import { startLinearizable } from './linearizable-cluster.ts';
 import type { LockMessage } from './lock-process.ts';
-import { waitFor } from './survival-cluster.ts';
 
 const program = new URL('lock-process.ts', import.meta.url);
 const takenWithinMs = 120_000;
@@ -19,16 +19,17 @@ export const lock: Campaign = {
   describes:
     'clients compete for a lock whose holder is repeatedly paused; each new holder must get a greater token',
   defaults: { seconds: 1, keys: 1, rounds: 20, clients: 20 },
-  async run({ nodes, engine, seconds, rounds, clients = 2, say }) {
-    await using cluster = await startLinearizable({ nodes, engine });
-    const endpoints = cluster.nodes.map(({ host, ports }) => `${host}:${ports.client}`);
+  async run(options) {
+    const { seconds, rounds, clients = 2, say } = options;
+    await using cluster = await startCluster(options, { buckets: [linearizableBucket] });
+    const endpoints = cluster.nodes.map(({ address }) => address);
     const ttlMs = seconds * 1000;
     const resource = new FencedResource(ttlMs, say);
     const processes = Array.from({ length: clients }, () => {
       const child = fork(program, [linearizableBucket.name, String(ttlMs), ...endpoints]);
       endWithThisProcess(child);
       // A paused process wouldn't notice that its parent has exited.
-      cluster.chaos.directory.note(child.pid);
+      options.directory.note(child.pid);
       return child.on('message', (message: LockMessage) => resource.hear(child, message));
     });
     try {
@@ -49,10 +50,10 @@ export const lock: Campaign = {
     return [
       shown('holders paused', rounds),
       shown('lock acquisitions', resource.takings),
-      atLeast('late writes from paused holders that were rejected', resource.refused, 1, ''),
-      atMost('tokens that did not increase', resource.smallerTokens, 0, '', 0),
-      atMost('concurrent holders of unexpired locks', resource.overlaps, 0, '', 0),
-      atMost('clients that crashed', ended, 0, '', 0),
+      atLeast('late writes from paused holders that were rejected', resource.refused, 1),
+      none('tokens that did not increase', resource.smallerTokens),
+      none('concurrent holders of unexpired locks', resource.overlaps),
+      none('clients that crashed', ended),
     ];
   },
 };

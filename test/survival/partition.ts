@@ -2,17 +2,19 @@
  * Both sides of a network partition write the same keys. After it heals, the replicas must converge, and repairs must then stop.
  */
 
-import { NodeState } from '../../src/gen/kindred/v1/topology.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import { atLeast, atMost, type Campaign, none, shown, speedTarget } from '../campaign/campaign.ts';
+import { cuttableNetwork, metricSum, replicasOf, startCluster } from '../campaign/campaign-cluster.ts';
 import { linksBetween } from '../chaos/network.ts';
-import { pause } from '../chaos/program.ts';
+import type { RealCluster } from '../support/clusters/real-cluster.ts';
+import { waitFor } from '../support/clusters/until.ts';
 import { bulkWrite } from './bulk-writer.ts';
-import { atLeast, atMost, type Campaign, shown, speedTarget } from './campaign.ts';
 import { RepairClock } from './repair-clock.ts';
 import { untilInSync } from './replica-comparison.ts';
-import { SurvivalCluster, waitFor } from './survival-cluster.ts';
+import { untilFailed } from './state-watch.ts';
 
-const levelWithinMs = 60_000;
+const syncSecondsMax = 60;
 const awaitedMs = 300_000;
 const exchangeIntervalMs = 5_000;
 const quietRounds = 5;
@@ -28,27 +30,31 @@ export const partition: Campaign = {
   name: 'partition',
   describes:
     'both sides of a 60 s partition write 10,000 keys with hints disabled; replicas must converge within 60 s and then stay idle',
-  defaults: { seconds: 60, keys: 10_000, rounds: 1 },
-  async run({ nodes, engine, seconds, keys: count, say }) {
+  defaults: { seconds: 60, keys: 10_000 },
+  async run(options) {
+    const { seconds, keys: count, say } = options;
     const settings = [
       'hints.bytes_max=0',
       'reads.repair_chance=0',
       `anti_entropy.interval_ms=${exchangeIntervalMs}`,
     ];
-    await using cluster = await SurvivalCluster.start({ nodes, engine, cuttable: true, settings });
+    await using network = await cuttableNetwork(options);
+    await using cluster = await startCluster(options, { network, settings });
     const few = [0, 1];
     const many = cluster.nodes.map((_, number) => number).slice(2);
     const keys = await splitKeys(cluster, few, count);
-    await cluster.chaos.network.cut([...linksBetween(few, many), ...linksBetween(many, few)]);
+    await network.cut([...linksBetween(few, many), ...linksBetween(many, few)]);
     const startedMs = performance.now();
     say(`n1 n2 | ${many.map((number) => `n${number + 1}`).join(' ')}`);
-    await untilPartitionDetected(cluster, few, many);
+    const [near, far] = [cluster.nodes.slice(0, few.length), cluster.nodes.slice(few.length)];
+    // Writes block on an unreachable node until it is FAILED, because they are still forwarded to a suspected one.
+    await Promise.all([untilFailed(near, far, awaitedMs), untilFailed(far, near, awaitedMs)]);
     await Promise.all(
-      [few, many].map((side) =>
+      [near, far].map((side) =>
         bulkWrite({
-          through: side.map((number) => cluster.node(number)),
+          through: side,
           keys,
-          makeValue: (key) => Buffer.from(`${key.toString('utf8')} as n${(side[0] as number) + 1} has it`),
+          makeValue: (key) => Buffer.from(`${key.toString('utf8')} as ${side[0]?.id} has it`),
           level: ConsistencyLevel.CONSISTENCY_LEVEL_ONE,
           batch: 50,
         }),
@@ -56,42 +62,36 @@ export const partition: Campaign = {
     );
     const writtenMs = performance.now() - startedMs;
     say(`${count} keys were written on both sides in ${Math.round(writtenMs / 1000)} s`);
-    await pause(Math.max(0, Math.max(seconds * 1000, partitionMsMin) - writtenMs));
+    await sleep(Math.max(0, Math.max(seconds * 1000, partitionMsMin) - writtenMs));
     const partitionMs = performance.now() - startedMs;
-    const repairedBefore = await cluster.sum('kindred_comparison_repaired_keys_total');
-    const clock = new RepairClock(cluster, performance.now());
-    clock.start();
-    await cluster.chaos.network.heal();
-    await allCompared(cluster);
+    const repairedBefore = await metricSum(cluster, 'kindred_comparison_repaired_keys_total');
+    await using clock = new RepairClock(cluster);
+    await network.heal();
+    await roundsOfExchanges(cluster, 1);
     say('the partition has healed and every pair has synced; checking every key');
     await untilInSync(cluster.nodes, keys, awaitedMs);
     const levelMs = await clock.stop();
-    const repaired = (await cluster.sum('kindred_comparison_repaired_keys_total')) - repairedBefore;
+    const repaired = (await metricSum(cluster, 'kindred_comparison_repaired_keys_total')) - repairedBefore;
     say(
       `all replicas were in sync after ${(levelMs / 1000).toFixed(1)} s; waiting for five more rounds of anti-entropy`,
     );
-    const quiet = await roundsOfExchanges(cluster);
+    const quiet = await roundsOfExchanges(cluster, quietRounds);
     return [
       shown('partition', partitionMs / 1000, 's', 1),
       shown('keys written on both sides', count),
-      atLeast('keys repaired by anti-entropy', repaired, count, ''),
+      atLeast('keys repaired by anti-entropy', repaired, count),
       speedTarget(
-        atMost(
-          'time from healing until all replicas were in sync',
-          levelMs / 1000,
-          levelWithinMs / 1000,
-          's',
-        ),
+        atMost('time from healing until all replicas were in sync', levelMs / 1000, syncSecondsMax, 's'),
       ),
       shown('exchanges in the next five rounds', quiet.comparisons),
-      atMost('keys repaired in the next five rounds', quiet.repaired, 0, '', 0),
+      none('keys repaired in the next five rounds', quiet.repaired),
     ];
   },
 };
 
 /** Returns keys that have replicas on both sides. */
 async function splitKeys(
-  cluster: SurvivalCluster,
+  cluster: RealCluster,
   few: readonly number[],
   count: number,
 ): Promise<readonly Buffer[]> {
@@ -99,7 +99,7 @@ async function splitKeys(
   const keys: Buffer[] = [];
   for (let from = 0; keys.length < count; from += locateAtOnce) {
     const some = Array.from({ length: locateAtOnce }, (_, index) => Buffer.from(`partition/${from + index}`));
-    const replicas = await Promise.all(some.map((key) => cluster.replicasOf(key)));
+    const replicas = await Promise.all(some.map((key) => replicasOf(cluster, key)));
     for (const [index, key] of some.entries()) {
       const there = (replicas[index] as readonly string[]).filter((id) => side.has(id)).length;
       if (there > 0 && there < (replicas[index] as readonly string[]).length) keys.push(key);
@@ -108,40 +108,11 @@ async function splitKeys(
   return keys.slice(0, count);
 }
 
-/** Waits until each side has detected the partition. Until then, writes would block on unreachable nodes. */
-async function untilPartitionDetected(
-  cluster: SurvivalCluster,
-  few: readonly number[],
-  many: readonly number[],
-): Promise<void> {
-  const expect = (observers: readonly number[], lost: readonly number[]): Promise<unknown> =>
-    Promise.all(
-      observers.map((number) => {
-        const observer = cluster.node(number);
-        return waitFor(`${observer.id} has noticed the partition`, awaitedMs, async () => {
-          const states = await cluster.statesSeenBy(observer);
-          // SUSPECT is not enough, because writes are still forwarded to a suspected node.
-          return lost.every((other) => states.get(cluster.node(other).id) === NodeState.NODE_STATE_FAILED);
-        });
-      }),
-    );
-  await Promise.all([expect(few, many), expect(many, few)]);
-}
-
-/** Waits until every node has completed another successful exchange with each peer. */
-async function allCompared(cluster: SurvivalCluster): Promise<void> {
-  const before = await equalExchanges(cluster);
-  await waitFor('every pair completes an exchange', awaitedMs, async () => {
-    await pause(250);
-    return (await equalExchanges(cluster)).every((ended, index) => ended > (before[index] as number));
-  });
-}
-
 /** Returns the number of exchanges that ended in sync, for each pair of nodes. */
-async function equalExchanges(cluster: SurvivalCluster): Promise<readonly number[]> {
+async function equalExchanges(cluster: RealCluster): Promise<readonly number[]> {
   const counts = await Promise.all(
     cluster.nodes.map(async (node) => {
-      const samples = await cluster.metricsOf(node);
+      const samples = await node.metrics();
       return cluster
         .others(node)
         .map((peer) => samples.sum('kindred_comparisons_total', { peer: peer.id, outcome: 'equal' }));
@@ -150,18 +121,19 @@ async function equalExchanges(cluster: SurvivalCluster): Promise<readonly number
   return counts.flat();
 }
 
-/** Waits until every node has completed five exchanges with each peer, and returns their results. */
+/** Waits until every node has completed this many more exchanges with each peer, and returns their results. */
 async function roundsOfExchanges(
-  cluster: SurvivalCluster,
+  cluster: RealCluster,
+  rounds: number,
 ): Promise<{ readonly comparisons: number; readonly repaired: number }> {
-  const repairs = (): Promise<number> => cluster.sum('kindred_comparison_repaired_keys_total');
+  const repairs = (): Promise<number> => metricSum(cluster, 'kindred_comparison_repaired_keys_total');
   const before = await equalExchanges(cluster);
   const repairsBefore = await repairs();
   let now = before;
-  await waitFor('every pair completes five more exchanges', awaitedMs, async () => {
+  await waitFor(`every pair completes ${rounds} more exchanges`, awaitedMs, async () => {
     now = await equalExchanges(cluster);
-    await pause(500);
-    return now.every((ended, index) => ended - (before[index] as number) >= quietRounds);
+    await sleep(500);
+    return now.every((ended, index) => ended - (before[index] as number) >= rounds);
   });
   const exchanges = now.reduce((sum, ended, index) => sum + ended - (before[index] as number), 0);
   return { comparisons: exchanges, repaired: (await repairs()) - repairsBefore };

@@ -1,20 +1,12 @@
 /** Compares the replicas of many keys through the API behind `kindred inspect`, which doesn't trigger repairs. */
 
-import { pause } from '../chaos/program.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { forEachConcurrently } from '../../src/env/async.ts';
 import { storedReplicas } from '../chaos/stored-replicas.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 const atOnce = 16;
 const againMs = 50;
-
-/** Counts the keys whose replicas differ. A key that can't be inspected counts as different. */
-export async function differingKeys(nodes: readonly RealNode[], keys: readonly Buffer[]): Promise<number> {
-  let differing = 0;
-  await each(keys, async (key, index) => {
-    if (!(await isInSync(nodes, key, index))) differing++;
-  });
-  return differing;
-}
 
 /**
  * Waits until every key is in sync, and returns how long that took. Keys that were in sync once are not checked again, so there
@@ -28,20 +20,21 @@ export async function untilInSync(
 ): Promise<number> {
   const fromMs = performance.now();
   let left = 0;
-  await each(keys, async (key, index) => {
+  await forEachConcurrently(keys.entries(), atOnce, async ([index, key]) => {
     while (!(await isInSync(nodes, key, index, mayBeAbsent))) {
       if (performance.now() - fromMs > withinMs) {
         left++;
         return;
       }
-      await pause(againMs);
+      await sleep(againMs);
     }
   });
   if (left > 0) throw new Error(`${left} of ${keys.length} keys still differ after ${withinMs / 1000} s`);
   return performance.now() - fromMs;
 }
 
-async function isInSync(
+/** Asks the node that `index` selects. A key that can't be inspected is not in sync. */
+export async function isInSync(
   nodes: readonly RealNode[],
   key: Buffer,
   index: number,
@@ -56,19 +49,4 @@ async function isInSync(
   } catch {
     return false;
   }
-}
-
-/** Visits several keys at a time. */
-export async function each<Key>(
-  keys: readonly Key[],
-  poll: (key: Key, index: number) => Promise<void>,
-): Promise<void> {
-  let next = 0;
-  const work = async (): Promise<void> => {
-    while (next < keys.length) {
-      const index = next++;
-      await poll(keys[index] as Key, index);
-    }
-  };
-  await Promise.all(Array.from({ length: atOnce }, work));
 }

@@ -5,14 +5,13 @@
 
 import { ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
+import { atLeast, type Campaign, none, shown } from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import { bulkWrite } from './bulk-writer.ts';
-import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
+import { bulkWrite, numberedKeys } from './bulk-writer.ts';
 import { type ChangeSeen, GrowingCluster } from './growing-cluster.ts';
 import { type EndedScan, scanBucket } from './scanned-bucket.ts';
-import { SurvivalCluster } from './survival-cluster.ts';
 
-const valueBytes = 100;
 /** The rate of concurrent writes, and also of concurrent deletes. */
 const perSecond = 500;
 /** The limit on preloaded keys that are deleted during the scans. */
@@ -22,22 +21,17 @@ export const scan: Campaign = {
   name: 'scan',
   describes:
     'a node is lost and replaced during writes and deletes; each QUORUM scan must return every untouched key once',
-  defaults: { seconds: 0, keys: 1_000_000, rounds: 1, nodes: 5 },
-  async run({ nodes, engine, keys, say }) {
-    await using cluster = await SurvivalCluster.start({ nodes, engine });
-    await cluster.allUp(60_000);
+  defaults: { keys: 1_000_000, nodes: 5 },
+  async run(options) {
+    const { keys, say } = options;
+    await using cluster = await startCluster(options);
     const growing = new GrowingCluster(cluster, say, () => undefined);
     const { members } = growing;
     const doomed = Math.min(doomedMax, Math.ceil(keys / 10));
     say(`writing ${(keys + doomed).toLocaleString('en')} keys`);
-    const all = {
-      through: members,
-      makeValue,
-      level: ConsistencyLevel.CONSISTENCY_LEVEL_ALL,
-      buffered: true,
-    };
-    await bulkWrite({ ...all, keys: namesOf('kept', keys) });
-    await bulkWrite({ ...all, keys: namesOf('doomed', doomed) });
+    const all = { through: members, level: ConsistencyLevel.CONSISTENCY_LEVEL_ALL, buffered: true };
+    await bulkWrite({ ...all, keys: numberedKeys('kept', keys) });
+    await bulkWrite({ ...all, keys: numberedKeys('doomed', doomed) });
 
     const lost = members[1] as RealNode;
     const responded = Promise.withResolvers<void>();
@@ -58,20 +52,15 @@ export const scan: Campaign = {
       isOver = true;
       return scans;
     };
-    const others = {
-      through: members,
-      level: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
-      perSecond,
-      batch: 50,
-    };
+    const others = { through: members, perSecond, batch: 50 };
     const [seen, scans, written, deleted] = await Promise.all([
       change(),
       scanMeanwhile(),
-      bulkWrite({ ...others, makeValue, keys: namesOf('new', Number.POSITIVE_INFINITY, () => isOver) }),
+      bulkWrite({ ...others, keys: numberedKeys('new', Number.POSITIVE_INFINITY, () => isOver) }),
       bulkWrite({
         ...others,
         makeValue: () => undefined,
-        keys: namesOf('doomed', doomed, () => isOver),
+        keys: numberedKeys('doomed', doomed, () => isOver),
       }),
     ]);
     say('the membership change is complete, and writes have stopped');
@@ -85,27 +74,23 @@ export const scan: Campaign = {
       [...scans, last].reduce((total, each) => total + of(each), 0);
     return [
       shown('duration of the membership change', (seen.endedMs - seen.touchedMs) / 1000, 's', 1),
-      atLeast('scans completed during the change', scans.length, 1, ''),
+      atLeast('scans completed during the change', scans.length, 1),
       atLeast(
         'scans interrupted and resumed on another node',
         sum(({ interruptedCallEnd }) => interruptedCallEnd),
         1,
-        '',
       ),
       shown('rows per second during the change', rate(scans)),
       shown('rows per second after the change', rate([last])),
       shown('keys written concurrently', written),
       shown('keys deleted concurrently', deleted),
-      atMost('keys missing from a scan', missing, 0, '', 0),
-      atMost(
+      none('keys missing from a scan', missing),
+      none(
         'keys returned twice by a scan',
         sum(({ twice }) => twice),
-        0,
-        '',
-        0,
       ),
-      atMost('concurrently written keys missing from the last scan', atRest, 0, '', 0),
-      atMost('deleted keys returned by the last scan', back, 0, '', 0),
+      none('concurrently written keys missing from the last scan', atRest),
+      none('deleted keys returned by the last scan', back),
     ];
   },
 };
@@ -124,14 +109,6 @@ async function scanAll(through: readonly RealNode[], onMessage?: () => void): Pr
   };
   const ended = await scanBucket(through, ScanRequest_Content.CONTENT_KEYS, { onRow, onMessage });
   return { ...ended, rows, twice };
-}
-
-function* namesOf(kind: string, count: number, isOver = () => false): Generator<Buffer, void, undefined> {
-  for (let at = 0; at < count && !isOver(); at++) yield Buffer.from(`${kind}/${at}`);
-}
-
-function makeValue(key: Buffer): Buffer {
-  return Buffer.concat([key, Buffer.alloc(valueBytes)], valueBytes);
 }
 
 function countMissing(rows: ReadonlySet<string>, kind: string, from: number, to: number): number {

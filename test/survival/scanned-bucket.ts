@@ -1,8 +1,8 @@
 /** Scans the whole default bucket at QUORUM. If the scan is interrupted, it resumes through the next node. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { GetResponse, ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { pause } from '../chaos/program.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 
 export interface EndedScan {
@@ -43,7 +43,7 @@ export async function scanBucket(
     } catch (error) {
       why = error;
     }
-    await pause(retryMs);
+    await sleep(retryMs);
   }
   throw new Error(`a scan was interrupted ${attemptsMax} times`, { cause: why });
 }

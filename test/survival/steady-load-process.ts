@@ -3,6 +3,7 @@
  * list of nodes at any time.
  */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { plainLoad } from '../../bench/commands/load.ts';
 import { seededRandom } from '../../bench/load/key-chooser.ts';
 import type { LoadJob } from '../../bench/load/load-job.ts';
@@ -10,7 +11,6 @@ import { openPipelineWorker } from '../../bench/load/pipeline-worker.ts';
 import { openUnaryWorker } from '../../bench/load/unary-worker.ts';
 import type { Worker } from '../../bench/load/worker.ts';
 import { epochMs } from '../../bench/measurement.ts';
-import { pause } from '../chaos/program.ts';
 import type { FailedCall, ResponseLog } from './response-log.ts';
 
 export interface SteadyJob {
@@ -69,7 +69,7 @@ class SteadyLoad {
     await this.#connect();
     const redial = async (): Promise<void> => {
       while (!this.#stopped) {
-        await pause(redialMs);
+        await sleep(redialMs);
         await this.#connect();
       }
     };
@@ -92,7 +92,7 @@ class SteadyLoad {
     this.#stopped = true;
     await this.#redialling;
     const untilMs = epochMs() + responseMsMax;
-    while (this.#inFlight > 0 && epochMs() < untilMs) await pause(10);
+    while (this.#inFlight > 0 && epochMs() < untilMs) await sleep(10);
     for (const { worker } of this.#connections) worker.close();
     return {
       endedMs: Float64Array.from(this.#endedMs),
@@ -176,7 +176,7 @@ async function readAll(job: SteadyJob): Promise<number> {
       const key = next++;
       let why: string | undefined = 'not read';
       for (let attempt = 0; why !== undefined && attempt < readAttemptsMax; attempt++) {
-        if (attempt > 0) await pause(redialMs);
+        if (attempt > 0) await sleep(redialMs);
         why = await read(workers[(at + attempt) % workers.length] as Worker, key);
       }
       if (why !== undefined) gone++;

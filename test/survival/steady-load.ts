@@ -113,5 +113,5 @@ export class SteadyLoad {
 }
 
 function endpointsOf(nodes: readonly RealNode[]): readonly string[] {
-  return nodes.map(({ host, ports }) => `${host}:${ports.client}`);
+  return nodes.map(({ address }) => address);
 }

@@ -3,12 +3,13 @@
  * effect on clients, and checks that the hints are delivered in both cases.
  */
 
-import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
-import { pause } from '../chaos/program.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { atMost, type Campaign, type CampaignOptions, type Figure, shown } from '../campaign/campaign.ts';
+import { metricSum, startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
-import { bulkWrite } from './bulk-writer.ts';
-import { atMost, type Campaign, type CampaignOptions, type Figure, shown } from './campaign.ts';
-import { SurvivalCluster, waitFor } from './survival-cluster.ts';
+import { waitFor } from '../support/clusters/until.ts';
+import { Loops } from '../support/loops.ts';
+import { bulkWrite, numberedKeys } from './bulk-writer.ts';
 
 const clients = 48;
 const valueBytes = 100;
@@ -18,7 +19,7 @@ const aloneMs = 5_000;
 export const underLoad: Campaign = {
   name: 'under-load',
   describes: 'replays hints while clients write at full speed, with and without background work yielding',
-  defaults: { seconds: 15, keys: 20_000, rounds: 1 },
+  defaults: { seconds: 15, keys: 20_000 },
   async run(options) {
     const yielding = await handOver(options, 0.05);
     const unyielding = await handOver(options, 1);
@@ -45,60 +46,49 @@ interface LoadSeen {
   readonly p99Ms: number;
 }
 
-async function handOver(
-  { nodes, engine, seconds, keys: count, say }: CampaignOptions,
-  shareMin: number,
-): Promise<Seen> {
+async function handOver(options: CampaignOptions, shareMin: number): Promise<Seen> {
+  const { nodes, seconds, keys: count, say } = options;
   // Use a full rate that this machine can reach, so that throttling has a visible effect.
   const settings = [
     'anti_entropy.enabled=false',
     `background.share_min=${shareMin}`,
     'background.keys_per_second=2000',
   ];
-  await using cluster = await SurvivalCluster.start({ nodes, engine, settings });
-  const number = nodes - 1;
-  const victim = cluster.node(number);
+  await using cluster = await startCluster(options, { settings });
+  const victim = cluster.node(nodes - 1);
   const others = cluster.others(victim);
   await victim.kill('SIGKILL');
-  await bulkWrite({
-    through: others,
-    keys: Array.from({ length: count }, (_, index) => Buffer.from(`missed/${index}`)),
-    makeValue: (key) => Buffer.alloc(valueBytes, key),
-    level: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM,
-    batch: 100,
-  });
-  const pending = (): Promise<number> => cluster.sum('kindred_hints_pending');
+  await bulkWrite({ through: others, keys: numberedKeys('missed', count), batch: 100 });
+  const pending = (): Promise<number> => metricSum(cluster, 'kindred_hints_pending');
   const hints = await pending();
-  const load = new PutLoad(others);
-  load.start();
+  const load = new TimedPuts();
+  await using _clients = new Loops(clients, (client, iteration) =>
+    load.put(others[client % others.length] as RealNode, `load/${client}/${iteration % 1_000}`),
+  );
   const shares: number[] = [];
-  try {
-    await pause(aloneMs);
-    const alone = load.takeResults();
-    cluster.chaos.start(number);
-    await victim.ready();
-    load.takeResults();
-    const fromMs = performance.now();
-    // Clients keep adding hints until all nodes see the victim as up, so wait only for the earlier hints.
-    const handedOverMs = await waitFor('the hints have been replayed', handedOverWithinMs, async () => {
-      await pause(250);
-      for (const node of others) {
-        const samples = await cluster.metricsOf(node);
-        shares.push(samples.sum('kindred_background_share', { class: 'urgent' }));
-      }
-      return (await cluster.sum('kindred_hints_replayed_total')) >= hints;
-    });
-    await pause(Math.max(0, Math.min(seconds * 1000, aloneMs) - (performance.now() - fromMs)));
-    const beside = load.takeResults();
-    say(
-      `share_min ${shareMin}: ${hints} hints replayed in ${(handedOverMs / 1000).toFixed(1)} s, ` +
-        `${Math.round(beside.putsPerSecond)} puts/s during replay`,
-    );
-    const meanShare = shares.reduce((sum, share) => sum + share, 0) / shares.length;
-    return { alone, beside, hints, handedOverMs, meanShare };
-  } finally {
-    await load.stop();
-  }
+  await sleep(aloneMs);
+  const alone = load.takeResults();
+  victim.start();
+  await victim.ready();
+  load.takeResults();
+  const fromMs = performance.now();
+  // Clients keep adding hints until all nodes see the victim as up, so wait only for the earlier hints.
+  const handedOverMs = await waitFor('the hints have been replayed', handedOverWithinMs, async () => {
+    await sleep(250);
+    for (const node of others) {
+      const samples = await node.metrics();
+      shares.push(samples.sum('kindred_background_share', { class: 'urgent' }));
+    }
+    return (await metricSum(cluster, 'kindred_hints_replayed_total')) >= hints;
+  });
+  await sleep(Math.max(0, Math.min(seconds * 1000, aloneMs) - (performance.now() - fromMs)));
+  const beside = load.takeResults();
+  say(
+    `share_min ${shareMin}: ${hints} hints replayed in ${(handedOverMs / 1000).toFixed(1)} s, ` +
+      `${Math.round(beside.putsPerSecond)} puts/s during replay`,
+  );
+  const meanShare = shares.reduce((sum, share) => sum + share, 0) / shares.length;
+  return { alone, beside, hints, handedOverMs, meanShare };
 }
 
 function figuresOf(what: string, { alone, beside, hints, handedOverMs, meanShare }: Seen): readonly Figure[] {
@@ -117,26 +107,10 @@ function latencyText({ p50Ms, p99Ms }: LoadSeen): string {
   return `${p50Ms.toFixed(1)} ms, ${p99Ms.toFixed(1)} ms`;
 }
 
-/** Closed-loop clients that put at QUORUM. */
-class PutLoad {
-  readonly #nodes: readonly RealNode[];
+/** Sends puts at QUORUM, and records their latencies. */
+class TimedPuts {
   #latenciesMs: number[] = [];
   #sinceMs = performance.now();
-  #stopped = false;
-  #running: Promise<unknown> = Promise.resolve();
-
-  constructor(nodes: readonly RealNode[]) {
-    this.#nodes = nodes;
-  }
-
-  start(): void {
-    this.#running = Promise.all(Array.from({ length: clients }, (_, index) => this.#put(index)));
-  }
-
-  async stop(): Promise<void> {
-    this.#stopped = true;
-    await this.#running;
-  }
 
   /** Returns the results since the previous call. */
   takeResults(): LoadSeen {
@@ -148,23 +122,15 @@ class PutLoad {
     return { putsPerSecond: latencies.length / seconds, p50Ms: quantile(0.5), p99Ms: quantile(0.99) };
   }
 
-  async #put(index: number): Promise<void> {
-    const node = this.#nodes[index % this.#nodes.length] as RealNode;
-    const strength = { $case: 'consistency', value: ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM } as const;
-    const value = { data: Buffer.alloc(valueBytes), contentType: '', metadata: {} };
-    for (let turn = 0; !this.#stopped; turn++) {
-      const key = { bucket: '', key: Buffer.from(`load/${index}/${turn % 1_000}`) };
-      const fromMs = performance.now();
-      try {
-        await node.keyValue.put(
-          { key, value, options: { strength } },
-          { signal: AbortSignal.timeout(10_000) },
-        );
-        this.#latenciesMs.push(performance.now() - fromMs);
-      } catch {
-        // The put was rejected or timed out under load. Retry without counting it.
-        await pause(10);
-      }
+  async put({ keyValue }: RealNode, key: string): Promise<void> {
+    const request = { key: { key: Buffer.from(key) }, value: { data: Buffer.alloc(valueBytes) } };
+    const fromMs = performance.now();
+    try {
+      await keyValue.put(request, { signal: AbortSignal.timeout(10_000) });
+      this.#latenciesMs.push(performance.now() - fromMs);
+    } catch {
+      // The put was rejected or timed out under load, so it doesn't count.
+      await sleep(10);
     }
   }
 }

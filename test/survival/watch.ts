@@ -3,17 +3,17 @@
  * change. If the changes then exceed what the nodes retain, it must receive a gap.
  */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from 'nice-grpc';
 import { epochMs } from '../../bench/measurement.ts';
 import { type GetResponse, ScanRequest_Content } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { type WatchResponse, WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
-import { pause } from '../chaos/program.ts';
+import { atLeast, type Campaign, none, shown } from '../campaign/campaign.ts';
+import { startCluster } from '../campaign/campaign-cluster.ts';
 import type { RealNode } from '../support/clusters/real-cluster.ts';
 import { bulkWrite } from './bulk-writer.ts';
-import { atLeast, atMost, type Campaign, shown } from './campaign.ts';
 import { scanBucket } from './scanned-bucket.ts';
-import { SurvivalCluster } from './survival-cluster.ts';
 
 /** An upper bound on the change log space for one short key. */
 const logBytesPerChange = 48;
@@ -27,12 +27,12 @@ export const watch: Campaign = {
   name: 'watch',
   describes:
     'a watch resumes after many changes and a node restart; it must get every change, or a gap if the log was truncated',
-  defaults: { seconds: 0, keys: 100_000, rounds: 1, nodes: 5 },
-  async run({ nodes, engine, keys: changes, seconds, say }) {
+  defaults: { keys: 100_000, nodes: 5 },
+  async run(options) {
+    const { nodes, keys: changes, seconds, say } = options;
     const logBytes = Math.max(logBytesMin, changes * logBytesPerChange);
     const settings = [`watch.log_bytes=${logBytes}`];
-    await using cluster = await SurvivalCluster.start({ nodes, engine, settings });
-    await cluster.allUp(60_000);
+    await using cluster = await startCluster(options, { settings });
     const [first, second, third] = cluster.nodes as readonly [RealNode, RealNode, RealNode];
     const follower = new Follower();
     const beganMs = epochMs();
@@ -46,7 +46,7 @@ export const watch: Campaign = {
     const restart = async (): Promise<void> => {
       await first.kill('SIGKILL');
       say(`killing and restarting ${first.id}`);
-      cluster.chaos.start(0);
+      first.start();
       await first.ready();
     };
     await bulkWrite({
@@ -58,7 +58,7 @@ export const watch: Campaign = {
       },
     });
     await restarted;
-    await pause(Math.max(0, leftMs + seconds * 1000 - performance.now()));
+    await sleep(Math.max(0, leftMs + seconds * 1000 - performance.now()));
     const awaySeconds = (performance.now() - leftMs) / 1000;
     const away = follower.changes;
     const goneOn = await follower.followAll(second);
@@ -77,19 +77,13 @@ export const watch: Campaign = {
     return [
       shown('time disconnected', awaySeconds, 's'),
       shown('changes while disconnected', changes),
-      atLeast('changes received after resuming', reported - away, changes / 4, ''),
+      atLeast('changes received after resuming', reported - away, changes / 4),
       shown('time to catch up', goneOn, 's', 1),
-      atMost('gaps', gaps, 0, '', 0),
-      atMost('keys that differ from a scan', different, 0, '', 0),
+      none('gaps', gaps),
+      none('keys that differ from a scan', different),
       shown('changes written to overflow the log', forgotten),
-      atLeast('gaps after the overflow', follower.gaps - gaps, 1, ''),
-      atMost(
-        'keys that differ from a scan after the overflow',
-        await follower.differences(cluster.nodes),
-        0,
-        '',
-        0,
-      ),
+      atLeast('gaps after the overflow', follower.gaps - gaps, 1),
+      none('keys that differ from a scan after the overflow', await follower.differences(cluster.nodes)),
     ];
   },
 };

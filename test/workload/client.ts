@@ -10,6 +10,7 @@ import { ClientCalls } from './client-calls.ts';
 import type { ClientTransport } from './client-transport.ts';
 import type { HistoryRecorder } from './history-recorder.ts';
 import { counterTurn } from './profiles/counter-profile.ts';
+import { ledgerTurn } from './profiles/ledger-profile.ts';
 import { linearizerTurn, pollerTurn } from './profiles/linearizable-profile.ts';
 import { batcherTurn, streamerTurn } from './profiles/many-key-profiles.ts';
 import { mixedTurn } from './profiles/mixed-profile.ts';
@@ -25,6 +26,10 @@ import {
 } from './profiles/single-key-profiles.ts';
 import { updaterTurn } from './profiles/updater-profile.ts';
 
+/** Only runs on real processes use the `ledger` profile. */
+export type Profile = ClientProfile | 'ledger';
+export type WorkloadPlan = Omit<ClientPlan, 'profile'> & { readonly profile: Profile };
+
 export interface WorkloadClientDependencies {
   readonly env: Pick<Env, 'clock' | 'timers'>;
   readonly recorder: HistoryRecorder;
@@ -32,7 +37,8 @@ export interface WorkloadClientDependencies {
   readonly transports: readonly ClientTransport[];
 }
 
-const turnOf: Readonly<Record<ClientProfile, Turn>> = {
+const turnOf: Readonly<Record<Profile, Turn>> = {
+  ledger: ledgerTurn,
   register: registerTurn,
   session: sessionTurn,
   merger: mergerTurn,
@@ -51,12 +57,12 @@ const turnOf: Readonly<Record<ClientProfile, Turn>> = {
 };
 
 export class WorkloadClient {
-  readonly plan: ClientPlan;
+  readonly plan: WorkloadPlan;
   readonly #calls: ClientCalls;
   readonly #random: SeededRandom;
   readonly #pauseBound: number;
 
-  constructor(plan: ClientPlan, dependencies: WorkloadClientDependencies) {
+  constructor(plan: WorkloadPlan, dependencies: WorkloadClientDependencies) {
     this.plan = plan;
     this.#random = new SeededRandom(plan.seed);
     this.#calls = new ClientCalls(plan, { ...dependencies, random: this.#random });

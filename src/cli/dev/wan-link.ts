@@ -49,6 +49,12 @@ export class WanLink {
     this.#busyUntilMs = Math.max(this.#busyUntilMs, nowMs - burstMs) + (bytes * 1000) / this.bytesPerSecond;
     return Math.max(this.#busyUntilMs, nowMs);
   }
+
+  /** Writes bytes that have crossed the link to their receiver. */
+  deliver(bytes: Buffer, to: Socket, _from: Socket): void {
+    this.bytes += bytes.length;
+    to.write(bytes);
+  }
 }
 
 /** The end of a stream crosses the link like data, so a cut hides that the sender has gone. */
@@ -126,14 +132,13 @@ export class Flow {
   #deliver(nowMs: number): void {
     const to = this.#to;
     for (let next = this.#flying[0]; next !== undefined; next = this.#flying[0]) {
-      if (next.dueMs > nowMs || to.writableNeedDrain) return;
+      if (next.dueMs > nowMs || to.writableNeedDrain || this.#link.isCut) return;
       const { piece } = next;
       this.#flying.shift();
       this.#flyingBytes -= sizeOf(piece);
-      this.#link.bytes += sizeOf(piece);
       if (piece === 'end') to.end();
       else if (piece === 'close') to.destroySoon();
-      else to.write(piece);
+      else this.#link.deliver(piece, to, this.#from);
     }
   }
 

@@ -12,8 +12,7 @@ const earlyChunksMax = 16;
 export class Wan {
   readonly #regions: readonly string[];
   readonly #links = new Map<string, WanLink>();
-  readonly #servers: Server[] = [];
-  readonly #sockets = new Set<Socket>();
+  readonly #proxies: TcpProxy[] = [];
 
   constructor(regions: readonly string[], roundTripMs = 0) {
     this.#regions = regions;
@@ -52,26 +51,47 @@ export class Wan {
 
   /** Starts a proxy through which the region `from` reaches `port` in the region `to`. Returns the proxy's port. */
   async proxy(from: string, to: string, port: number): Promise<number> {
-    const [out, back] = [this.link(from, to), this.link(to, from)];
-    const server = createServer(socketOptions, (near) => this.#accept(this.#track(near), port, out, back));
-    this.#servers.push(server);
-    await once(server.listen(0, host), 'listening');
-    return (server.address() as AddressInfo).port;
+    const proxy = new TcpProxy(port, this.link(from, to), this.link(to, from));
+    this.#proxies.push(proxy);
+    return await proxy.listen();
   }
 
   async close(): Promise<void> {
-    const closed = this.#servers.splice(0).map((server) => once(server.close(), 'close'));
-    for (const socket of this.#sockets) socket.destroy();
-    await Promise.all(closed);
+    await Promise.all(this.#proxies.splice(0).map((proxy) => proxy.close()));
+  }
+}
+
+/** Forwards connections to a local port. Bytes travel to that port over the link `out`, and return over `back`. */
+export class TcpProxy {
+  protected readonly sockets: Set<Socket> = new Set();
+  protected readonly server: Server = createServer(socketOptions, (near) => this.accept(this.#track(near)));
+  readonly #targetPort: number;
+  readonly #out: WanLink;
+  readonly #back: WanLink;
+
+  constructor(targetPort: number, out: WanLink, back: WanLink) {
+    this.#targetPort = targetPort;
+    this.#out = out;
+    this.#back = back;
   }
 
-  #accept(near: Socket, port: number, out: WanLink, back: WanLink): void {
+  /** Returns the proxy's port. */
+  async listen(port = 0): Promise<number> {
+    await once(this.server.listen(port, host), 'listening');
+    return (this.server.address() as AddressInfo).port;
+  }
+
+  async close(): Promise<void> {
+    const closed = once(this.server.close(), 'close');
+    for (const socket of this.sockets) socket.destroy();
+    await closed;
+  }
+
+  protected accept(near: Socket): void {
     // A TCP handshake needs both directions, so the target never sees a connection that is opened and given up during a cut.
-    const blocked = [out, back].find((link) => link.isCut);
+    const blocked = [this.#out, this.#back].find((link) => link.isCut);
     if (blocked === undefined) {
-      const far = this.#track(connect({ ...socketOptions, host, port }));
-      new Flow(near, far, out);
-      new Flow(far, near, back);
+      this.forward(near);
       return;
     }
     const early: Buffer[] = [];
@@ -82,15 +102,23 @@ export class Wan {
     const stopWaiting = blocked.onHeal(() => {
       stopWaiting();
       near.pause().off('data', hold).off('end', giveUp).unshift(Buffer.concat(early));
-      this.#accept(near, port, out, back);
+      this.accept(near);
       near.resume();
     });
     near.on('data', hold).on('end', giveUp).on('close', stopWaiting);
   }
 
+  /** Connects `near` to the target, and returns the socket that leads there. */
+  protected forward(near: Socket): Socket {
+    const far = this.#track(connect({ ...socketOptions, host, port: this.#targetPort }));
+    new Flow(near, far, this.#out);
+    new Flow(far, near, this.#back);
+    return far;
+  }
+
   #track(socket: Socket): Socket {
-    this.#sockets.add(socket);
+    this.sockets.add(socket);
     // An error closes the socket, and the flow passes that on to the other end.
-    return socket.on('error', () => {}).on('close', () => this.#sockets.delete(socket));
+    return socket.on('error', () => {}).on('close', () => this.sockets.delete(socket));
   }
 }

@@ -10,6 +10,7 @@ import { ScanRequest_Content } from '../../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, type Key, type Version } from '../../../src/gen/kindred/v1/types.ts';
 import type { NodeDifference, RealNode } from '../clusters/real-cluster.ts';
 import { CrashWorkload } from '../crash-workload.ts';
+import { Loops } from '../loops.ts';
 
 export const agedStore: NodeDifference = {
   environment: { NODE_OPTIONS: `--import=${new URL('aged-leveldb.ts', import.meta.url)}` },
@@ -36,8 +37,7 @@ export class AgingLoad {
   readonly writes: CrashWorkload;
   readonly #nodes: readonly RealNode[];
   readonly #wrong = new Set<string>();
-  #stopping = new AbortController();
-  #listing: Promise<void> = Promise.resolve();
+  #listing: Loops | undefined;
 
   constructor(nodes: readonly RealNode[]) {
     this.#nodes = nodes;
@@ -56,14 +56,20 @@ export class AgingLoad {
   }
 
   start(): void {
-    this.#stopping = new AbortController();
     this.writes.start();
-    this.#listing = this.#listUntil(this.#stopping.signal);
+    this.#listing = new Loops(1, async (_, count, stop) => {
+      const signal = AbortSignal.any([stop, AbortSignal.timeout(listingTimeoutMs)]);
+      await this.#list(this.#nodes[count % this.#nodes.length] as RealNode, signal).catch((error) => {
+        // A listing may fail during a fault, but it must not return a wrong result.
+        if (!(error instanceof ClientError) && !signal.aborted) throw error;
+      });
+      await sleep(listingPauseMs);
+      this.#checkTrees();
+    });
   }
 
   async stop(): Promise<void> {
-    this.#stopping.abort();
-    await Promise.all([this.writes.stop(), this.#listing]);
+    await Promise.all([this.writes.stop(), this.#listing?.stop()]);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -82,18 +88,6 @@ export class AgingLoad {
     for (const { id, log } of this.#nodes)
       if (log.includes('Merkle tree did not match'))
         this.#wrong.add(`a Merkle tree of ${id} did not match its data`);
-  }
-
-  async #listUntil(stop: AbortSignal): Promise<void> {
-    for (let count = 0; !stop.aborted; count++) {
-      const signal = AbortSignal.any([stop, AbortSignal.timeout(listingTimeoutMs)]);
-      await this.#list(this.#nodes[count % this.#nodes.length] as RealNode, signal).catch((error) => {
-        // A listing may fail during a fault, but it must not return a wrong result.
-        if (!(error instanceof ClientError) && !signal.aborted) throw error;
-      });
-      await sleep(listingPauseMs);
-      this.#checkTrees();
-    }
   }
 
   async #list(node: RealNode, signal: AbortSignal): Promise<void> {

@@ -3,8 +3,8 @@
  * coordinator, and immediately fails over to the other nodes.
  */
 
-import { createClient } from 'nice-grpc';
-import { TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Loops } from '../loops.ts';
 import type { RealNode } from './real-cluster.ts';
 
 export interface AvailabilityProbeOptions {
@@ -12,8 +12,6 @@ export interface AvailabilityProbeOptions {
   readonly bucket: string;
   /** The number of keys per node, each with that node as its first replica. */
   readonly keysPerNode: number;
-  readonly pauseMs: number;
-  readonly attemptMs: number;
 }
 
 /** How long one node's keys were unwritable after a fault. */
@@ -33,7 +31,9 @@ interface ProbedKey {
   lastSentMs: number;
 }
 
-const defaults: AvailabilityProbeOptions = { bucket: '', keysPerNode: 4, pauseMs: 50, attemptMs: 1_000 };
+const defaults: AvailabilityProbeOptions = { bucket: '', keysPerNode: 4 };
+const pauseMs = 50;
+const attemptMs = 1_000;
 /** A generous limit. A few dozen tries normally find a key for each node. */
 const keysTriedMax = 10_000;
 /** Avoids a busy loop after every node has failed the write. */
@@ -44,8 +44,7 @@ export class AvailabilityProbe {
   readonly #nodes: readonly RealNode[];
   readonly #options: AvailabilityProbeOptions;
   #keys: readonly ProbedKey[] = [];
-  #stopped = false;
-  #running: Promise<unknown> = Promise.resolve();
+  #loops: Loops | undefined;
 
   constructor(nodes: readonly RealNode[], options: Partial<AvailabilityProbeOptions> = {}) {
     this.#nodes = nodes;
@@ -53,14 +52,14 @@ export class AvailabilityProbe {
   }
 
   async start(): Promise<void> {
-    this.#stopped = false;
     this.#keys = await this.#choose();
-    this.#running = Promise.all(this.#keys.map((key) => this.#write(key)));
+    this.#loops = new Loops(this.#keys.length, (index, round) =>
+      this.#write(this.#keys[index] as ProbedKey, round),
+    );
   }
 
   async stop(): Promise<void> {
-    this.#stopped = true;
-    await this.#running;
+    await this.#loops?.stop();
   }
 
   /** Measures the keys that this node coordinates between two `performance.now()` times. */
@@ -84,8 +83,7 @@ export class AvailabilityProbe {
 
   async #choose(): Promise<readonly ProbedKey[]> {
     const { bucket, keysPerNode } = this.#options;
-    const first = this.#nodes[0] as RealNode;
-    const topology = createClient(TopologyServiceDefinition, first.channel);
+    const { topology } = this.#nodes[0] as RealNode;
     const chosen = new Map<string, ProbedKey[]>(this.#nodes.map(({ id }) => [id, []]));
     for (let index = 0; index < keysTriedMax; index++) {
       if ([...chosen.values()].every((keys) => keys.length >= keysPerNode))
@@ -101,32 +99,19 @@ export class AvailabilityProbe {
     throw new Error(`could not find enough keys for each node in ${keysTriedMax} tries`);
   }
 
-  async #write(probed: ProbedKey): Promise<void> {
-    const others = this.#nodes.filter((node) => node !== probed.coordinator);
-    const order = [probed.coordinator, ...others];
-    for (let round = 0; !this.#stopped; round++) {
-      const sentMs = performance.now();
-      let acknowledged = false;
-      for (const node of order) {
-        acknowledged = await this.#put(node, probed.key, round);
-        if (acknowledged || this.#stopped) break;
-      }
-      if (acknowledged) {
-        probed.acknowledgedMs.push(performance.now());
-        probed.lastSentMs = sentMs;
-      }
-      await pause(acknowledged ? this.#options.pauseMs : retryPauseMs);
+  async #write(probed: ProbedKey, round: number): Promise<void> {
+    const key = { bucket: this.#options.bucket, key: probed.key };
+    const value = { data: Buffer.from(`round ${round}`) };
+    const sentMs = performance.now();
+    for (const node of new Set([probed.coordinator, ...this.#nodes])) {
+      const signal = AbortSignal.timeout(attemptMs);
+      const response = await node.keyValue.put({ key, value }, { signal }).catch(() => undefined);
+      if (response === undefined) continue;
+      probed.acknowledgedMs.push(performance.now());
+      probed.lastSentMs = sentMs;
+      return await sleep(pauseMs);
     }
-  }
-
-  async #put(node: RealNode, key: Buffer, round: number): Promise<boolean> {
-    const { bucket } = this.#options;
-    const value = { data: Buffer.from(`round ${round}`), contentType: '', metadata: {} };
-    const signal = AbortSignal.timeout(this.#options.attemptMs);
-    return await node.keyValue.put({ key: { bucket, key }, value }, { signal }).then(
-      () => true,
-      () => false,
-    );
+    await sleep(retryPauseMs);
   }
 }
 
@@ -140,8 +125,4 @@ export function longestGapMs(acknowledgedMs: readonly number[], fromMs: number, 
     since = Math.min(atMs, toMs);
   }
   return Math.max(longest, toMs - since);
-}
-
-function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -1,40 +1,50 @@
-/** Real `kindred server` processes with real disks on free loopback ports. They are killed by PID when the test ends. */
+/** Real `kindred server` processes with real disks on free ports. They are killed by PID when the cluster is disposed. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Channel, type ChannelCredentials, createChannel, createClient } from 'nice-grpc';
-import {
-  type DiagnosticServiceClient,
-  DiagnosticServiceDefinition,
-} from '../../../src/gen/kindred/v1/diagnostic.ts';
-import { type KeyValueServiceClient, KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
-import {
-  type TopologyServiceClient,
-  TopologyServiceDefinition,
-} from '../../../src/gen/kindred/v1/topology.ts';
+import type { ChannelCredentials } from 'nice-grpc';
+import { Wan } from '../../../src/cli/dev/wan.ts';
 import { freePorts } from '../../../tools/free-ports.ts';
 import { program } from './program.ts';
+import { RealNode } from './real-node.ts';
+import { settled } from './settled.ts';
+import { tolerantFlags } from './tolerant-settings.ts';
+import { until } from './until.ts';
 
-/** A busy machine can be ten times slower than an idle one. */
-const readyWithinMsDefault = 120_000;
-const logKept = 200_000;
+export { RealNode, until };
+
+export const clusterId = 'test';
 
 /** Flags that make nodes start, rebalance and reconnect sooner, for tests that don't depend on these defaults. */
-export const quickFlags: readonly string[] = [
-  '--set',
+export const quickFlags: readonly string[] = setFlags([
   'cluster.partitions=64',
-  '--set',
   'peers.reconnect_ms_max=500',
-];
+]);
 
 export interface RealClusterOptions {
+  /** The nodes are named `n1`, `n2` and so on. Defaults to 3. */
   readonly nodes?: number;
+  /** Replaces `nodes` with the number of nodes in each region. The nodes of `eu` are `eu1`, `eu2` and so on. */
+  readonly regions?: Readonly<Record<string, number>>;
+  /** The round trip between regions. Defaults to 0. */
+  readonly roundTripMs?: number;
+  readonly network?: ClusterNetwork;
   readonly engine?: 'lsm' | 'btree' | 'memory';
+  /** The `buckets` setting. With regions, it defaults to one `local-quorum` bucket with up to three copies in each region. */
+  readonly buckets?: readonly object[] | undefined;
+  /** Additional settings, such as `hints.bytes_max=0`. */
+  readonly settings?: readonly string[];
+  /** Leaves out the tolerant settings, for measurements of what users get. */
+  readonly productDefaults?: boolean;
+  /** Lists the members and buckets in `kindred.yaml`, as most deployments do, instead of in flags. */
+  readonly withFile?: boolean;
   readonly flags?: readonly string[];
   /** The script that the nodes run. Default: see `program.ts`. */
   readonly program?: string;
+  /** Another checkout for the founding members to run, such as an earlier release. */
+  readonly checkout?: string | undefined;
+  /** Flags for Node.js. */
   readonly nodeFlags?: readonly string[];
   /** The parent of the data directories. Defaults to a temporary directory that is removed afterward. */
   readonly directory?: string;
@@ -44,147 +54,53 @@ export interface RealClusterOptions {
   readonly credentials?: ChannelCredentials | undefined;
   /** Per-node overrides. Their flags come last and take precedence. */
   readonly of?: (id: string) => NodeDifference;
+  readonly onStart?: RealNode['onStart'];
 }
 
 export interface NodeDifference {
-  readonly data?: string;
+  /** The data directory, which may be on a disk that the test can break. */
+  readonly data?: string | undefined;
+  readonly ports?: RealNode['ports'] | undefined;
   /** Additional environment variables. */
-  readonly environment?: Readonly<Record<string, string>>;
+  readonly environment?: RealNode['environment'];
   readonly flags?: readonly string[];
+  readonly nodeFlags?: readonly string[];
 }
 
-export class RealNode {
-  readonly id: string;
-  readonly ports: { readonly client: number; readonly peer: number; readonly http: number };
-  readonly data: string;
-  readonly host: string;
-  readonly keyValue: KeyValueServiceClient;
-  readonly diagnostics: DiagnosticServiceClient;
-  readonly topology: TopologyServiceClient;
-  readonly channel: Channel;
-  /** Additional environment variables for later starts. */
-  environment: NodeDifference['environment'];
-  #child: ChildProcess | undefined;
-  #exited: Promise<number | string> = Promise.resolve('never started');
-  #log = '';
-  #command: readonly string[];
+/** Places the nodes, which it identifies by index. By default, they listen on 127.0.0.1 and dial each other directly. */
+export interface ClusterNetwork {
+  hostOf?(node: number): string;
+  /** Returns the prefix for the command that starts the node. */
+  commandPrefix?(node: number): readonly string[];
+  /** Starts a proxy through which `from` reaches `port` of `to`, and returns the proxy's port. */
+  proxy?(from: number, to: number, port: number): Promise<number>;
+}
 
-  constructor(
-    id: string,
-    ports: RealNode['ports'],
-    data: string,
-    command: readonly string[],
-    host = '127.0.0.1',
-    credentials?: ChannelCredentials,
-  ) {
-    this.id = id;
-    this.ports = ports;
-    this.data = data;
-    this.host = host;
-    this.#command = command;
-    this.channel = createChannel(`${host}:${ports.client}`, credentials, {
-      'grpc.enable_retries': 0,
-      'grpc.initial_reconnect_backoff_ms': 50,
-      'grpc.max_reconnect_backoff_ms': 200,
-      'grpc.max_receive_message_length': 32 * 1024 * 1024,
-    });
-    this.keyValue = createClient(KeyValueServiceDefinition, this.channel);
-    this.diagnostics = createClient(DiagnosticServiceDefinition, this.channel);
-    this.topology = createClient(TopologyServiceDefinition, this.channel);
-  }
-
-  /** The tail of the process's log. */
-  get log(): string {
-    return this.#log;
-  }
-
-  get pid(): number | undefined {
-    return this.#child?.pid;
-  }
-
-  /** Makes later starts run the program in `checkout`, such as another release. */
-  runsFrom(checkout: string): void {
-    const at = this.#command.findIndex((argument) => /\/(src\/main\.ts|bin\/kindred\.js)$/.test(argument));
-    this.#command = this.#command.with(at, join(checkout, 'src/main.ts'));
-  }
-
-  /** Starts the process with a fresh log. `furtherFlags` applies to this start only. */
-  start(furtherFlags: readonly string[] = []): void {
-    this.#log = '';
-    const [command, ...rest] = this.#command as [string, ...string[]];
-    const child = spawn(command, [...rest, ...furtherFlags], {
-      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
-      env: { ...process.env, ...this.environment },
-    });
-    this.#child = child;
-    const keep = (text: Buffer): void => {
-      this.#log = (this.#log + text.toString()).slice(-logKept);
-    };
-    child.stdout?.on('data', keep);
-    child.stderr?.on('data', keep);
-    this.#exited = new Promise((resolve) =>
-      child.once('exit', (code, signal) => resolve(code ?? signal ?? 'gone')),
-    );
-  }
-
-  /** Resolves with the exit code or the signal name. */
-  get exited(): Promise<number | string> {
-    return this.#exited;
-  }
-
-  async kill(signal: NodeJS.Signals): Promise<number | string> {
-    this.#child?.kill(signal);
-    return await this.#exited;
-  }
-
-  signal(signal: NodeJS.Signals): void {
-    this.#child?.kill(signal);
-  }
-
-  /** Waits until /readyz succeeds. Throws with the log if the process exits or times out. */
-  async ready(withinMs: number = readyWithinMsDefault): Promise<void> {
-    const deadline = performance.now() + withinMs;
-    const gone = this.#exited.then((code) => `exited with ${code}`);
-    for (;;) {
-      const state = await Promise.race([gone, this.#readiness()]);
-      if (state === 'ready') return;
-      if (state.startsWith('exited') || performance.now() > deadline) {
-        throw new Error(`${this.id} is not ready: ${state}\n${this.#log}`);
-      }
-    }
-  }
-
-  async #readiness(): Promise<string> {
-    try {
-      const response = await fetch(`http://${this.host}:${this.ports.http}/readyz`, {
-        signal: AbortSignal.timeout(1000),
-      });
-      if (response.status === 200) return 'ready';
-      await pause(50);
-      return await response.text();
-    } catch (error) {
-      await pause(50);
-      return String(error);
-    }
-  }
+interface Member extends Pick<RealNode, 'id' | 'host' | 'ports'> {
+  readonly index: number;
+  readonly region: string | undefined;
 }
 
 export class RealCluster {
-  readonly nodes: readonly RealNode[];
   readonly directory: string;
-  readonly #removeDirectory: boolean;
+  /** Carries the peer traffic between regions. It runs in this process. */
+  readonly wan: Wan;
+  readonly #options: RealClusterOptions;
+  readonly #members: Member[] = [];
+  readonly #nodes: RealNode[] = [];
+  readonly #founders: RealNode[] = [];
 
-  private constructor(nodes: readonly RealNode[], directory: string, removeDirectory: boolean) {
-    this.nodes = nodes;
-    this.directory = directory;
-    this.#removeDirectory = removeDirectory;
+  private constructor(options: RealClusterOptions) {
+    this.directory = options.directory ?? mkdtempSync(join(tmpdir(), 'kindred-cluster-'));
+    this.wan = new Wan(Object.keys(options.regions ?? {}), options.roundTripMs);
+    this.#options = options;
   }
 
   static async start(options: RealClusterOptions = {}): Promise<RealCluster> {
     const cluster = await RealCluster.plan(options);
     for (const node of cluster.nodes) node.start();
     try {
-      await cluster.ready(options.readyWithinMs);
+      await cluster.ready();
     } catch (error) {
       await cluster[Symbol.asyncDispose]();
       throw error;
@@ -194,92 +110,139 @@ export class RealCluster {
 
   /** Creates the cluster without starting any nodes. */
   static async plan(options: RealClusterOptions = {}): Promise<RealCluster> {
-    const {
-      nodes: count = 3,
-      engine = 'lsm',
-      flags = [],
-      nodeFlags = [],
-      of = (): NodeDifference => ({}),
-    } = options;
-    const directory = options.directory ?? mkdtempSync(join(tmpdir(), 'kindred-cluster-'));
-    const ports = await freePorts(count * 3);
-    const portsOf = (index: number): RealNode['ports'] => ({
-      client: ports[index * 3] as number,
-      peer: ports[index * 3 + 1] as number,
-      http: ports[index * 3 + 2] as number,
-    });
-    const members = Array.from({ length: count }, (_, index) => {
-      const { client, peer, http } = portsOf(index);
-      return ['--member', `n${index + 1}@127.0.0.1:${client}:${peer}:${http}`];
-    }).flat();
-    const nodes = Array.from({ length: count }, (_, index) => {
-      const id = `n${index + 1}`;
-      const { data = join(directory, id), flags: flagsOfNode = [], environment } = of(id);
-      const own = [
-        '--node',
-        id,
-        '--data',
-        data,
-        '--engine',
-        engine,
-        '--log-format',
-        'json',
-        '--cluster-id',
-        'test',
-      ];
-      // The IPC channel makes the node exit if the test process dies for any reason.
-      const command = [
-        process.execPath,
-        ...nodeFlags,
-        options.program ?? program,
-        'server',
-        '--exit-with-parent',
-        ...own,
-        ...members,
-        ...flags,
-        ...flagsOfNode,
-      ];
-      const node = new RealNode(id, portsOf(index), data, command, '127.0.0.1', options.credentials);
-      node.environment = environment;
-      return node;
-    });
-    return new RealCluster(nodes, directory, options.directory === undefined);
+    const { nodes = 3, regions, checkout } = options;
+    const cluster = new RealCluster(options);
+    for (const [prefix, count] of Object.entries(regions ?? { n: nodes })) {
+      const region = regions === undefined ? undefined : prefix;
+      for (let number = 1; number <= count; number++) await cluster.#addMember(`${prefix}${number}`, region);
+    }
+    const flags = cluster.#foundingFlags();
+    for (const member of cluster.#members) cluster.#founders.push(await cluster.#addNode(member, flags));
+    if (checkout !== undefined) for (const node of cluster.nodes) node.runsFrom(checkout);
+    return cluster;
   }
 
-  /** Waits until every node can reach every other. */
-  async ready(withinMs: number = readyWithinMsDefault): Promise<void> {
-    await Promise.all(this.nodes.map((node) => node.ready(withinMs)));
-    for (const node of this.nodes) {
-      await until(async () => {
-        const { alarms } = await node.diagnostics.getNodeStatus({});
-        return alarms.every((alarm) => !/^n\d+ is /.test(alarm));
-      }, withinMs);
-    }
+  /** The founding members, followed by the nodes that `join` has started. Nodes stay in the list after they leave. */
+  get nodes(): readonly RealNode[] {
+    return this.#nodes;
+  }
+
+  /** Returns a node by its ID or index. */
+  node(which: string | number): RealNode {
+    const node = this.#nodes.find(({ id }, index) => id === which || index === which);
+    if (node === undefined) throw new Error(`there is no node ${which}`);
+    return node;
+  }
+
+  nodesIn(region: string): readonly RealNode[] {
+    return this.#nodes.filter((_, index) => this.#members[index]?.region === region);
+  }
+
+  others(than: RealNode): readonly RealNode[] {
+    return this.#nodes.filter((node) => node !== than);
+  }
+
+  /** Starts a node that waits to be added to the cluster. */
+  async join(seed: RealNode, id = `n${this.#nodes.length + 1}`, region?: string): Promise<RealNode> {
+    const member = await this.#addMember(id, region);
+    const node = await this.#addNode(member, [
+      ...memberFlag(member),
+      '--join',
+      `${seed.host}:${seed.ports.peer}`,
+    ]);
+    node.start();
+    return node;
+  }
+
+  /** Waits until the founding members have settled. */
+  async ready(withinMs: number | undefined = this.#options.readyWithinMs): Promise<void> {
+    // A node that fails to start reports its log here.
+    await Promise.all(this.#founders.map((node) => node.ready(withinMs)));
+    await settled(this.#founders, withinMs);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const node of this.nodes) node.channel.close();
     await Promise.all(this.nodes.map((node) => node.kill('SIGKILL')));
-    if (this.#removeDirectory) rmSync(this.directory, { recursive: true, force: true });
+    await this.wan.close();
+    if (this.#options.directory === undefined) rmSync(this.directory, { recursive: true, force: true });
   }
-}
 
-/** Polls until the condition is true. On timeout, throws with the last error as the cause. */
-export async function until(condition: () => Promise<boolean>, withinMs = 60_000): Promise<void> {
-  const deadline = performance.now() + withinMs;
-  let last: unknown;
-  for (;;) {
-    try {
-      if (await condition()) return;
-    } catch (error) {
-      last = error;
+  async #addMember(id: string, region: string | undefined): Promise<Member> {
+    const { network, of } = this.#options;
+    const [client, peer, http] = (await freePorts(3)) as [number, number, number];
+    const ports = of?.(id).ports ?? { client, peer, http };
+    const index = this.#members.length;
+    const member = { id, index, region, host: network?.hostOf?.(index) ?? '127.0.0.1', ports };
+    this.#members.push(member);
+    return member;
+  }
+
+  #foundingFlags(): readonly string[] {
+    const { regions, buckets = regions && [regionalBucket(regions)], withFile } = this.#options;
+    if (!withFile) {
+      const settings = buckets === undefined ? [] : [`buckets=${JSON.stringify(buckets)}`];
+      return [...this.#members.flatMap(memberFlag), ...setFlags(settings)];
     }
-    if (performance.now() > deadline)
-      throw new Error(`condition not met within ${withinMs} ms`, { cause: last });
-    await pause(50);
+    const members = this.#members.map(({ id, region, host, ports }) => {
+      return { id, region, host, client_port: ports.client, peer_port: ports.peer, http_port: ports.http };
+    });
+    const path = join(this.directory, 'kindred.yaml');
+    // JSON is valid YAML.
+    writeFileSync(path, JSON.stringify({ members, buckets }));
+    return ['--config', path];
+  }
+
+  async #addNode(member: Member, membershipFlags: readonly string[]): Promise<RealNode> {
+    const options = this.#options;
+    const { id, index, host, ports } = member;
+    const { engine = 'lsm', settings = [], flags = [], nodeFlags = [], network } = options;
+    const { data = join(this.directory, id), ...own } = options.of?.(id) ?? {};
+    const command = [
+      network?.commandPrefix?.(index) ?? [],
+      [process.execPath, ...nodeFlags, ...(own.nodeFlags ?? []), options.program ?? program],
+      // The IPC channel makes the node exit if the test process dies for any reason.
+      ['server', '--exit-with-parent', '--log-format', 'json'],
+      ['--node', id, '--data', data, '--engine', engine, '--cluster-id', clusterId],
+      membershipFlags,
+      await this.#routeFlags(member),
+      options.productDefaults ? [] : tolerantFlags,
+      setFlags(settings),
+      flags,
+      own.flags ?? [],
+    ].flat();
+    const node = new RealNode(id, ports, data, command, host, options.credentials);
+    node.environment = own.environment;
+    node.onStart = options.onStart;
+    this.#nodes.push(node);
+    return node;
+  }
+
+  async #routeFlags(from: Member): Promise<readonly string[]> {
+    const routes: object[] = [];
+    for (const { index, region, host, ports } of this.#members.filter((member) => member !== from)) {
+      const port =
+        from.region && region && from.region !== region
+          ? await this.wan.proxy(from.region, region, ports.peer)
+          : await this.#options.network?.proxy?.(from.index, index, ports.peer);
+      if (port !== undefined) routes.push({ host, peer_port: ports.peer, via_host: host, via_port: port });
+    }
+    // Releases before 0.3.0 reject this setting, even if the list is empty.
+    return routes.length === 0 ? [] : setFlags([`peers.routes=${JSON.stringify(routes)}`]);
   }
 }
 
-function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
+function setFlags(settings: readonly string[]): readonly string[] {
+  return settings.flatMap((setting) => ['--set', setting]);
+}
+
+function memberFlag({ id, region, host, ports }: Member): readonly string[] {
+  const name = region === undefined ? id : `${region}/${id}`;
+  return ['--member', `${name}@${host}:${ports.client}:${ports.peer}:${ports.http}`];
+}
+
+function regionalBucket(regions: Readonly<Record<string, number>>): object {
+  const founding = Object.entries(regions).filter(([, count]) => count > 0);
+  const copies = Object.fromEntries(founding.map(([region, count]) => [region, Math.min(3, count)]));
+  return { name: 'default', copies, read_level: 'local-quorum', write_level: 'local-quorum' };
 }

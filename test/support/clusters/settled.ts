@@ -10,6 +10,8 @@ export interface ObservedNode {
   readonly channel: Channel;
   /** The URL of the HTTP port, without a path. */
   readonly httpOrigin: string;
+  /** False if the node's process has exited, which fails the wait at once. */
+  readonly isRunning?: boolean;
 }
 
 /** A busy machine can be ten times slower than an idle one. */
@@ -24,11 +26,15 @@ export async function settled(
   withinMs: number = settledWithinMs,
 ): Promise<void> {
   const signal = AbortSignal.timeout(withinMs);
+  let exited: ObservedNode | undefined;
   await waitFor('the cluster has settled', withinMs, async () => {
+    exited = nodes.find(({ isRunning }) => isRunning === false);
+    if (exited !== undefined) return true;
     const versions = await Promise.all(nodes.map((node) => settledMapVersion(node, signal)));
     if (new Set(versions).size > 1) throw new Error(`the nodes have map versions ${versions.join(', ')}`);
     return true;
   });
+  if (exited !== undefined) throw new Error(`${exited.id} exited before the cluster had settled`);
 }
 
 /** Throws an error with the reason if the node hasn't settled. */

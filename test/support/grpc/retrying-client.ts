@@ -1,9 +1,9 @@
 /** A client for tests that need their operations to succeed, even if a busy machine causes a timeout or a leader change. */
 
 import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { type Channel, ClientError, type ClientMiddleware, createClientFactory, Status } from 'nice-grpc';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
-import { pause } from '../../chaos/program.ts';
 
 const transientCodes = [
   Status.ABORTED,
@@ -33,6 +33,6 @@ const retry: ClientMiddleware = async function* (call, callOptions) {
       const isTransient = error instanceof ClientError && transientCodes.includes(error.code);
       if (!isTransient || performance.now() > giveUpMs) throw error;
     }
-    await pause(retryPauseMs);
+    await sleep(retryPauseMs);
   }
 };

@@ -3,7 +3,7 @@
  * missing can be traced to the write that is responsible.
  */
 
-import { atMost, type Figure } from '../campaign.ts';
+import { type Figure, none } from '../../campaign/campaign.ts';
 
 export interface Write {
   readonly region: string;
@@ -64,7 +64,7 @@ export function violationFigures(where: string, found: Violations, say: (line: s
     ['counters that do not add up', found.miscounted],
   ] as const;
   for (const [, examples] of kinds) for (const example of examples.slice(0, 5)) say(`${where}: ${example}`);
-  return kinds.map(([what, examples]) => atMost(`${where}: ${what}`, examples.length, 0, '', 0));
+  return kinds.map(([what, examples]) => none(`${where}: ${what}`, examples.length));
 }
 
 /** Counts only the random load, and not the `gone-` keys that a campaign writes itself. */

@@ -1,15 +1,14 @@
 /** Reads the keys of the multi-region campaigns. */
 
 import { Client, type ConsistencyLevel, type GetResult } from '../../../clients/typescript/src/index.ts';
-import { until } from '../../support/clusters/real-cluster.ts';
-import type { RegionalCluster } from '../../support/clusters/regional-cluster.ts';
-import { each } from '../replica-comparison.ts';
+import { forEachConcurrently } from '../../../src/env/async.ts';
+import { type RealCluster, until } from '../../support/clusters/real-cluster.ts';
 import type { KeyState, Write } from './journal.ts';
 
 export const bucket = 'default';
 
-export function endpointsOf(cluster: RegionalCluster, region: string): string[] {
-  return cluster.nodesIn(region).map(({ host, ports }) => `${host}:${ports.client}`);
+export function endpointsOf(cluster: RealCluster, region: string): string[] {
+  return cluster.nodesIn(region).map(({ address }) => address);
 }
 
 export function keysOf(journal: readonly Write[]): string[] {
@@ -38,6 +37,8 @@ export async function readStates(
   };
   const states = new Map<string, KeyState>();
   // Only errors are retried, so a read gets no second chance to return the right state.
-  await each(keys, (key) => until(async () => states.set(key, await stateOf(key)).has(key)));
+  await forEachConcurrently(keys, 16, (key) =>
+    until(async () => states.set(key, await stateOf(key)).has(key)),
+  );
   return states;
 }

@@ -1,10 +1,9 @@
 /** Two regions write the same keys during a cut that outlasts the tombstone grace period. */
 
-import { pause } from '../../chaos/program.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { atLeast, type Campaign, type CampaignOptions, type Figure, shown } from '../../campaign/campaign.ts';
+import { startCluster } from '../../campaign/campaign-cluster.ts';
 import { until } from '../../support/clusters/real-cluster.ts';
-import { RegionalCluster } from '../../support/clusters/regional-cluster.ts';
-import { atLeast, type Campaign, type CampaignOptions, type Figure, shown } from '../campaign.ts';
-import { MetricSamples } from '../metric-samples.ts';
 import { untilInSync } from '../replica-comparison.ts';
 import { countApplied, violationFigures, violationsOf } from './journal.ts';
 import { endpointsOf, keysOf, readStates } from './key-states.ts';
@@ -21,18 +20,18 @@ const waitMsMax = 240_000;
 export const regionCut: Campaign = {
   name: 'region-cut',
   describes: 'two regions write the same keys during a cut that outlasts the tombstone grace period',
-  defaults: { nodes: 3, seconds: 300, keys: 200, rounds: 1 },
+  defaults: { nodes: 3, seconds: 300, keys: 200 },
   run: cutAndHeal,
 };
 
-async function cutAndHeal({ nodes, engine, seconds, keys, seed, say }: CampaignOptions): Promise<Figure[]> {
+async function cutAndHeal(options: CampaignOptions): Promise<Figure[]> {
+  const { nodes, seconds, keys, seed, say } = options;
   const cutMs = Math.max(cutMsMin, seconds * 1000);
   const graceMs = Math.max(graceMsMin, Math.floor(cutMs / 5));
-  await using cluster = await RegionalCluster.start({
+  await using cluster = await startCluster(options, {
     regions: { eu: nodes, us: nodes },
     roundTripMs: 80,
-    engine,
-    flags: flagsFor(graceMs),
+    settings: settingsFor(graceMs),
   });
   await using writers = new Writers(cluster, seed);
   const inSync = (names: readonly string[]): Promise<number> =>
@@ -43,14 +42,14 @@ async function cutAndHeal({ nodes, engine, seconds, keys, seed, say }: CampaignO
   for (const region of regions) await writers.send({ kind: 'put', region, keys: doomedIn(region) });
   await inSync(regions.flatMap(doomedIn));
   await writers.send({ kind: 'start', regions, keys });
-  await pause(loadMs);
+  await sleep(loadMs);
 
   say(`cutting the regions apart for ${cutMs / 1000} s, with a grace period of ${graceMs / 1000} s`);
   cluster.wan.cut('us');
   await writers.send({ kind: 'collect' });
   const cutFrom = writers.journal.length;
   for (const region of regions) await writers.send({ kind: 'delete', region, keys: doomedIn(region) });
-  await pause(cutMs);
+  await sleep(cutMs);
   await writers.send({ kind: 'stop' });
   const duringCut = writers.journal.slice(cutFrom);
 
@@ -59,18 +58,19 @@ async function cutAndHeal({ nodes, engine, seconds, keys, seed, say }: CampaignO
   await writers.send({ kind: 'start', regions, keys: Math.ceil(keys / 2) });
   cluster.wan.heal();
   const healedMs = performance.now();
-  await pause(loadMs);
+  await sleep(loadMs);
   await writers.send({ kind: 'stop' });
   const all = keysOf(writers.journal);
   await inSync(all);
   const convergedSeconds = (performance.now() - healedMs) / 1000;
 
   say('waiting for tombstone collection');
-  await until(async () => (await collectedTombstones(cluster)).every((count) => count > 0), waitMsMax);
+  for (const node of cluster.nodes)
+    await until(async () => (await node.metrics()).sum('kindred_tombstones_collected_total') > 0, waitMsMax);
   await inSync(all);
   const figures = [
     ...regions.map((region) =>
-      atLeast(`writes acknowledged in ${region} during the cut`, countApplied(duringCut, region), 10, ''),
+      atLeast(`writes acknowledged in ${region} during the cut`, countApplied(duringCut, region), 10),
     ),
     shown(
       'writes that failed during the cut',
@@ -86,7 +86,7 @@ async function cutAndHeal({ nodes, engine, seconds, keys, seed, say }: CampaignO
 }
 
 /** Scales the other timers down with the grace period, as the configuration requires. */
-function flagsFor(graceMs: number): string[] {
+function settingsFor(graceMs: number): string[] {
   const requestMsMax = Math.min(10_000, graceMs - graceMarginMs);
   return Object.entries({
     'tombstones.grace_ms': graceMs,
@@ -94,18 +94,7 @@ function flagsFor(graceMs: number): string[] {
     'timeouts.request_ms_max': requestMsMax,
     'timeouts.request_ms': Math.min(5_000, requestMsMax),
     'anti_entropy.interval_ms': Math.min(10_000, Math.floor(graceMs / 6)),
-  }).flatMap(([name, value]) => ['--set', `${name}=${value}`]);
-}
-
-function collectedTombstones(cluster: RegionalCluster): Promise<number[]> {
-  return Promise.all(
-    cluster.nodes.map(async ({ host, ports }) => {
-      const response = await fetch(`http://${host}:${ports.http}/metrics`, {
-        signal: AbortSignal.timeout(10_000),
-      });
-      return MetricSamples.parse(await response.text()).sum('kindred_tombstones_collected_total');
-    }),
-  );
+  }).map(([name, value]) => `${name}=${value}`);
 }
 
 function buffersOf(keys: readonly string[]): Buffer[] {

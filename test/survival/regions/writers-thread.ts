@@ -3,8 +3,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parentPort, workerData } from 'node:worker_threads';
 import { Client, KindredError } from '../../../clients/typescript/src/index.ts';
+import { forEachConcurrently } from '../../../src/env/async.ts';
 import { SeededRandom } from '../../support/fakes/seeded-random.ts';
-import { each } from '../replica-comparison.ts';
+import { Loops } from '../../support/loops.ts';
 import type { Write } from './journal.ts';
 import { bucket, valuesOf } from './key-states.ts';
 import type { WritersCommand, WritersPlan } from './writers.ts';
@@ -27,8 +28,7 @@ const clients = new Map(
 /** Writes are added when they end. */
 const journal: Write[] = [];
 let written = 0;
-let isRunning = false;
-let running: Promise<unknown> = Promise.resolve();
+let loops: Loops | undefined;
 
 parentPort?.on('message', async (command: WritersCommand) => {
   await execute(command);
@@ -39,28 +39,21 @@ async function execute(command: WritersCommand): Promise<void> {
   switch (command.kind) {
     case 'put':
     case 'delete':
-      return await each(command.keys, async (key) => {
+      return await forEachConcurrently(command.keys, 16, async (key) => {
         await untilApplied(() => overwrite(command.region, key, command.kind));
       });
     case 'start': {
-      isRunning = true;
       const regions = command.regions.flatMap((region) => Array<string>(writersPerRegion).fill(region));
-      running = Promise.all(regions.map((region) => keepWriting(region, command.keys)));
+      loops = new Loops(regions.length, async (writer) => {
+        await writeOne(regions[writer] as string, random.below(command.keys)).catch(unlessReadFailed);
+        await sleep(1 + random.below(pauseMsMax));
+      });
       return;
     }
     case 'stop':
-      isRunning = false;
-      await running;
-      return;
+      return await loops?.stop();
     case 'collect':
       return;
-  }
-}
-
-async function keepWriting(region: string, keys: number): Promise<void> {
-  while (isRunning) {
-    await writeOne(region, random.below(keys)).catch(unlessReadFailed);
-    await sleep(1 + random.below(pauseMsMax));
   }
 }
 

@@ -5,7 +5,7 @@
 
 import { once } from 'node:events';
 import { Worker } from 'node:worker_threads';
-import type { RegionalCluster } from '../../support/clusters/regional-cluster.ts';
+import type { RealCluster } from '../../support/clusters/real-cluster.ts';
 import type { Write } from './journal.ts';
 import { endpointsOf } from './key-states.ts';
 
@@ -30,7 +30,7 @@ export class Writers {
   readonly #worker: Worker;
   #failure: unknown;
 
-  constructor(cluster: RegionalCluster, seed: number) {
+  constructor(cluster: RealCluster, seed: number) {
     const endpoints = { eu: endpointsOf(cluster, 'eu'), us: endpointsOf(cluster, 'us') };
     const workerData: WritersPlan = { endpoints, seed };
     this.#worker = new Worker(new URL('./writers-thread.ts', import.meta.url), { workerData, execArgv: [] });

@@ -1,5 +1,5 @@
 /**
- * Tracks and removes a chaos run's processes, namespaces, mounts and files. Every name starts with the run's ID, and every process
+ * Tracks and removes a campaign's processes, namespaces, mounts and files. Every name starts with the run's ID, and every process
  * is recorded in the run's directory, so a later run can clean up after one that was killed.
  */
 
@@ -15,7 +15,8 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { pause, runProgram, succeeds } from './program.ts';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { runProgram, succeeds } from '../chaos/program.ts';
 
 const prefix = 'kindred-chaos-';
 const ownerFile = 'owner';
@@ -40,7 +41,9 @@ export class RunDirectory {
       break;
     }
     writeFileSync(join(this.path, processesFile), '');
-    writeFileSync(join(this.path, ownerFile), identityOf(process.pid) ?? '');
+    const owner = identityOf(process.pid);
+    // Without /proc, another run can't tell whether this one is alive, and must leave it alone.
+    if (owner !== undefined) writeFileSync(join(this.path, ownerFile), owner);
   }
 
   /** Returns a subdirectory, and creates it if necessary. */
@@ -85,13 +88,13 @@ async function removeRun(path: string): Promise<void> {
     const running = processes.filter(isRunning);
     for (const identity of running) killIfThere(Number(identity.split(' ')[0]));
     if (running.length === 0 || performance.now() > deadline) break;
-    await pause(20);
+    await sleep(20);
   }
   for (;;) {
     const left = await removeMountsAndNetwork(path, id);
     if (left.length === 0) break;
     if (performance.now() > deadline) throw new Error(`could not remove: ${left.join(', ')}`);
-    await pause(50);
+    await sleep(50);
   }
   rmSync(path, { recursive: true, force: true });
 }
@@ -112,7 +115,7 @@ async function removeMountsAndNetwork(path: string, id: string): Promise<readonl
 
 /** Returns the mount points at or under the path, in mount order. */
 export function mountsBelow(path: string): string[] {
-  return readFileSync('/proc/self/mounts', 'utf8')
+  return read('/proc/self', 'mounts')
     .split('\n')
     .map((line) => line.split(' ')[1] ?? '')
     .filter((mount) => mount === path || mount.startsWith(`${path}/`));

@@ -1,6 +1,7 @@
-/** The definition of a survival campaign, and the measurements and limits that it reports. */
+/** The definition of a fault campaign, and the measurements and limits that it reports. */
 
 import type { Release } from '../../tools/releases.ts';
+import type { RunDirectory } from './run-directory.ts';
 
 /** One measurement. */
 export interface Figure {
@@ -27,17 +28,21 @@ export interface CampaignOptions {
   /** The release that an upgrade starts from. */
   readonly from?: Release;
   readonly seed: number;
+  /** Holds the run's files, and records the processes to kill when the run ends. */
+  readonly directory: RunDirectory;
   /** Receives progress messages. */
   readonly say: (line: string) => void;
 }
 
+export type Sizes = Omit<CampaignOptions, 'directory' | 'say'>;
+
+export const usualSizes: Sizes = { nodes: 5, engine: 'lsm', seconds: 0, keys: 0, rounds: 1, seed: 1 };
+
 export interface Campaign {
   readonly name: string;
   readonly describes: string;
-  /** The options for a full-size run. */
-  readonly defaults: Pick<CampaignOptions, 'seconds' | 'keys' | 'rounds' | 'increments' | 'clients'> & {
-    readonly nodes?: number;
-  };
+  /** The options for a full-size run, where they differ from `usualSizes`. */
+  readonly defaults?: Partial<Sizes>;
   run(options: CampaignOptions): Promise<readonly Figure[]>;
 }
 
@@ -51,8 +56,18 @@ export function atMost(what: string, value: number, limit: number, unit: string,
   };
 }
 
+/** Returns a count that must be zero. */
+export function none(what: string, count: number): Figure {
+  return atMost(what, count, 0, '', 0);
+}
+
+/** Prints the first few violations. */
+export function sayViolations(say: CampaignOptions['say'], sentences: readonly string[]): void {
+  for (const sentence of sentences.slice(0, 20)) say(`VIOLATION: ${sentence}`);
+}
+
 /** Returns a measurement with a lower limit, which usually confirms that the campaign did some work. */
-export function atLeast(what: string, value: number, limit: number, unit: string, digits = 0): Figure {
+export function atLeast(what: string, value: number, limit: number, unit = '', digits = 0): Figure {
   return {
     what,
     measured: withUnit(value, unit, digits),
@@ -61,7 +76,7 @@ export function atLeast(what: string, value: number, limit: number, unit: string
   };
 }
 
-/** Marks a limit on time or throughput. `npm run survive` enforces it, but the scaled-down tests don't. */
+/** Marks a limit on time or throughput. The full-size runs enforce it, but the scaled-down tests don't. */
 export function speedTarget(figure: Figure): Figure {
   return { ...figure, isSpeedTarget: true };
 }

@@ -1,0 +1,153 @@
+/** One `kindred server` process, with clients for its API. */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { join } from 'node:path';
+import { type Channel, type ChannelCredentials, createChannel, createClient } from 'nice-grpc';
+import {
+  type ClusterServiceClient,
+  ClusterServiceDefinition,
+  type ClusterStatus,
+} from '../../../src/gen/kindred/v1/cluster.ts';
+import {
+  type DiagnosticServiceClient,
+  DiagnosticServiceDefinition,
+} from '../../../src/gen/kindred/v1/diagnostic.ts';
+import { type KeyValueServiceClient, KeyValueServiceDefinition } from '../../../src/gen/kindred/v1/kv.ts';
+import {
+  type TopologyServiceClient,
+  TopologyServiceDefinition,
+} from '../../../src/gen/kindred/v1/topology.ts';
+import { MetricSamples } from './metric-samples.ts';
+import { settledWithinMs } from './settled.ts';
+import { waitFor } from './until.ts';
+
+const logKept = 200_000;
+const askMs = 30_000;
+
+export class RealNode {
+  readonly id: string;
+  readonly ports: { readonly client: number; readonly peer: number; readonly http: number };
+  readonly data: string;
+  readonly host: string;
+  /** The address for clients, as `host:port`. */
+  readonly address: string;
+  readonly httpOrigin: string;
+  readonly admin: ClusterServiceClient;
+  readonly keyValue: KeyValueServiceClient;
+  readonly diagnostics: DiagnosticServiceClient;
+  readonly topology: TopologyServiceClient;
+  readonly channel: Channel;
+  /** Additional environment variables for later starts. */
+  environment: NodeJS.ProcessEnv | undefined;
+  onStart: ((pid: number | undefined) => void) | undefined;
+  #child: ChildProcess | undefined;
+  #exited: Promise<number | string> = Promise.resolve('never started');
+  #log = '';
+  #command: readonly string[];
+
+  constructor(
+    id: string,
+    ports: RealNode['ports'],
+    data: string,
+    command: readonly string[],
+    host = '127.0.0.1',
+    credentials?: ChannelCredentials,
+  ) {
+    this.id = id;
+    this.ports = ports;
+    this.data = data;
+    this.host = host;
+    this.address = `${host}:${ports.client}`;
+    this.httpOrigin = `http://${host}:${ports.http}`;
+    this.#command = command;
+    this.channel = createChannel(this.address, credentials, {
+      'grpc.enable_retries': 0,
+      'grpc.initial_reconnect_backoff_ms': 50,
+      'grpc.max_reconnect_backoff_ms': 200,
+      'grpc.max_receive_message_length': 32 * 1024 * 1024,
+    });
+    this.admin = createClient(ClusterServiceDefinition, this.channel);
+    this.keyValue = createClient(KeyValueServiceDefinition, this.channel);
+    this.diagnostics = createClient(DiagnosticServiceDefinition, this.channel);
+    this.topology = createClient(TopologyServiceDefinition, this.channel);
+  }
+
+  /** The tail of the process's log. */
+  get log(): string {
+    return this.#log;
+  }
+
+  get pid(): number | undefined {
+    return this.#child?.pid;
+  }
+
+  get isRunning(): boolean {
+    return this.#child?.exitCode === null && this.#child.signalCode === null;
+  }
+
+  /** Makes later starts run the program in `checkout`, such as another release. */
+  runsFrom(checkout: string): void {
+    const at = this.#command.findIndex((argument) => /\/(src\/main\.ts|bin\/kindred\.js)$/.test(argument));
+    this.#command = this.#command.with(at, join(checkout, 'src/main.ts'));
+  }
+
+  /** Starts the process with a fresh log. `furtherFlags` applies to this start only. */
+  start(furtherFlags: readonly string[] = []): void {
+    this.#log = '';
+    const [command, ...rest] = this.#command as [string, ...string[]];
+    const child = spawn(command, [...rest, ...furtherFlags], {
+      stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+      env: { ...process.env, ...this.environment },
+    });
+    this.#child = child;
+    this.onStart?.(child.pid);
+    const keep = (text: Buffer): void => {
+      this.#log = (this.#log + text.toString()).slice(-logKept);
+    };
+    child.stdout?.on('data', keep);
+    child.stderr?.on('data', keep);
+    // Unlike `exit`, the `close` event comes after the last line of the log.
+    this.#exited = new Promise((resolve) =>
+      child.once('close', (code, signal) => resolve(code ?? signal ?? 'gone')),
+    );
+  }
+
+  /** Resolves with the exit code or the signal name. */
+  get exited(): Promise<number | string> {
+    return this.#exited;
+  }
+
+  async kill(signal: NodeJS.Signals): Promise<number | string> {
+    this.#child?.kill(signal);
+    return await this.#exited;
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    this.#child?.kill(signal);
+  }
+
+  /** Waits until /readyz succeeds. Throws with the log if the process exits or times out. */
+  async ready(withinMs: number = settledWithinMs): Promise<void> {
+    await waitFor(`${this.id} is ready`, withinMs, async () => {
+      if (!this.isRunning) return true;
+      const response = await fetch(`${this.httpOrigin}/readyz`, { signal: AbortSignal.timeout(askMs) });
+      if (!response.ok) throw new Error(await response.text());
+      return true;
+    }).catch((cause: unknown) => {
+      throw new Error(`${this.id} is not ready:\n${this.#log}`, { cause });
+    });
+    if (!this.isRunning)
+      throw new Error(`${this.id} is not ready: exited with ${await this.#exited}\n${this.#log}`);
+  }
+
+  async clusterStatus(): Promise<ClusterStatus> {
+    const { status } = await this.admin.getClusterStatus({}, { signal: AbortSignal.timeout(askMs) });
+    if (status === undefined) throw new Error('assertion failed: the response has no status');
+    return status;
+  }
+
+  async metrics(): Promise<MetricSamples> {
+    const response = await fetch(`${this.httpOrigin}/metrics`, { signal: AbortSignal.timeout(askMs) });
+    return MetricSamples.parse(await response.text());
+  }
+}
