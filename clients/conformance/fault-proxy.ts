@@ -35,7 +35,7 @@ export class FaultProxy extends TcpProxy {
   /** Resets all open connections, and clears any stall or delay. */
   reset(): void {
     // Reset the sockets before healing the links, so that stalled bytes are never delivered.
-    for (const socket of this.sockets) socket.resetAndDestroy();
+    for (const socket of this.openSockets) socket.resetAndDestroy();
     for (const link of Object.values(this.#links)) link.heal();
   }
 

@@ -5,11 +5,13 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PassThrough } from 'node:stream';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
-import { runKindred } from '../../src/cli/program.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
+import { until } from '../support/clusters/real-cluster.ts';
+import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
+import { devSettled } from '../support/clusters/settled.ts';
+import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kindred-cli-test-'));
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
@@ -19,6 +21,8 @@ class Kindred {
   readonly process: ChildProcess;
   readonly ended: Promise<number | string>;
   output = '';
+  /** Output can still arrive after the process has exited. */
+  private isClosed = false;
   private readonly waiting = new Set<() => void>();
 
   constructor(args: readonly string[], options: { detached?: boolean } = {}) {
@@ -34,6 +38,7 @@ class Kindred {
     }
     this.ended = new Promise((resolve) => {
       this.process.once('close', (code, signal) => {
+        this.isClosed = true;
         resolve(code ?? signal ?? 'unknown');
         for (const check of this.waiting) check();
       });
@@ -44,8 +49,7 @@ class Kindred {
   async until(pattern: RegExp, from = 0): Promise<void> {
     await new Promise<void>((resolve, reject) => {
       const check = (): void => {
-        const over = this.process.exitCode !== null || this.process.signalCode !== null;
-        if (!pattern.test(this.output.slice(from)) && !over) return;
+        if (!pattern.test(this.output.slice(from)) && !this.isClosed) return;
         this.waiting.delete(check);
         if (pattern.test(this.output.slice(from))) resolve();
         else reject(new Error(`exited without printing ${pattern}:\n${this.output}`));
@@ -101,26 +105,7 @@ interface Response {
 
 /** Runs a client command in this process. Spawning a process per command would dominate the test's time. */
 async function run(endpoint: string, args: readonly string[], input = ''): Promise<Response> {
-  let [out, err] = ['', ''];
-  const stdin = new PassThrough();
-  stdin.end(input);
-  const code = await runKindred(
-    args,
-    {
-      stdin,
-      out: (text) => {
-        out += typeof text === 'string' ? text : Buffer.from(text).toString();
-      },
-      err: (text) => {
-        err += text;
-      },
-      outIsTerminal: false,
-      errIsTerminal: false,
-      columns: 100,
-      environment: { KINDRED_ENDPOINT: endpoint },
-    },
-    { version: '0' },
-  );
+  const { code, out, err } = await runCommandLine(endpoint, args, { input });
   return { code, out, err };
 }
 
@@ -133,8 +118,17 @@ describe('against a three-node cluster', () => {
   beforeAll(async () => {
     base = await freePortBase(3);
     endpoint = `127.0.0.1:${base}`;
-    dev = new Kindred(['dev', '--commands', '--port-base', String(base), '--data', join(folder, 'three')]);
+    dev = new Kindred([
+      'dev',
+      '--commands',
+      '--port-base',
+      String(base),
+      '--data',
+      join(folder, 'three'),
+      ...tolerantFlags,
+    ]);
     await dev.until(/is ready: 3 nodes/);
+    await devSettled(base, 3);
   });
   afterAll(async () => {
     if (dev.process.exitCode === null) dev.process.kill('SIGTERM');

@@ -7,6 +7,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
 import { Conversation } from '../support/docs/conversation.ts';
+import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
 
 /** Returns a function that starts `kindred dev`, always on the same folder and ports. */
 async function devFolder(nodes: number): Promise<(...flags: string[]) => Promise<Conversation>> {
@@ -15,7 +16,9 @@ async function devFolder(nodes: number): Promise<(...flags: string[]) => Promise
   const portBase = String(await freePortBase(nodes + 2));
   const args = ['dev', '--commands', '--nodes', String(nodes), '--data', folder, '--port-base', portBase];
   return async (...flags) => {
-    const dev = new Conversation(process.execPath, [program, ...args, ...flags], { NO_COLOR: '1' });
+    const dev = new Conversation(process.execPath, [program, ...args, ...tolerantFlags, ...flags], {
+      NO_COLOR: '1',
+    });
     onTestFinished(() => dev.end('SIGTERM'));
     await dev.until((line) => line.startsWith('Here:'), 0);
     return dev;

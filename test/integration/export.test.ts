@@ -12,8 +12,9 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Change } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
-import { until } from '../support/clusters/real-cluster.ts';
 import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
+import { until } from '../support/clusters/real-cluster.ts';
+import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const buckets = [
   { name: 'default' },
@@ -44,10 +45,16 @@ function first({ nodes }: LocalNodes): LocalNode {
 }
 
 function run(cluster: LocalNodes, args: readonly string[], input?: string | Buffer): Promise<CommandResult> {
-  return runCommandLine(first(cluster).address, args, input === undefined ? {} : { input: String(input) });
+  return runCommandLine(
+    first(cluster).address,
+    [...args, '--timeout', '30s'],
+    input === undefined ? {} : { input: String(input) },
+  );
 }
 
-async function fill({ clients: { keyValue } }: LocalNode): Promise<void> {
+async function fill({ clients }: LocalNode): Promise<void> {
+  // A stall can make the leader of a linearizable key step down.
+  const [{ keyValue }, retrying] = [clients, retryingClient(clients)];
   const put = (name: string, text: string, more: object = {}, bucket = ''): Promise<unknown> =>
     keyValue.put({ key: { bucket, key: Buffer.from(name) }, value: { data: Buffer.from(text) }, ...more });
   const plain = Array.from({ length: plainKeys }, (_, at) => put(`plain-${at}`, 'x'.repeat(at)));
@@ -62,8 +69,11 @@ async function fill({ clients: { keyValue } }: LocalNode): Promise<void> {
   const changes: Change[] = [{ path: ['likes'], change: { $case: 'count', value: '7' } }];
   await keyValue.update({ key: { key: Buffer.from('page') }, changes });
   await put('a', 'last', {}, 'last');
-  await put('a', 'exact', {}, 'exact');
-  await keyValue.update({ key: { bucket: 'exact', key: Buffer.from('n') }, changes });
+  await retrying.put({
+    key: { bucket: 'exact', key: Buffer.from('a') },
+    value: { data: Buffer.from('exact') },
+  });
+  await retrying.update({ key: { bucket: 'exact', key: Buffer.from('n') }, changes });
 }
 
 /** Returns the sorted record lines, without the header, whose timestamp varies. */
@@ -187,7 +197,7 @@ test('an import fails over to other nodes when one stops', async () => {
     const changes: Change[] = [{ path: [], change: { $case: 'count', value: '1' } }];
     await other.clients.keyValue.update({ key: { key: Buffer.from('first') }, changes });
     const endpoints = cluster.nodes.map(({ address }) => address).join(',');
-    const importing = runCommandLine(endpoints, ['import', '--incomplete', '--json'], {
+    const importing = runCommandLine(endpoints, ['import', '--incomplete', '--json', '--timeout', '30s'], {
       input: many.join('\n'),
     });
     const last = { key: { key: Buffer.from('0/plain-7') } };
@@ -235,9 +245,10 @@ test('reports a corrupt backup before restoring anything', async () => {
   await run(from, ['backup', folder]);
   const [file = ''] = readdirSync(folder).filter((name) => name.startsWith('default'));
   const bytes = readFileSync(join(folder, file));
+  const middle = bytes.length >> 1;
   for (const [corruption, problem] of [
     [() => truncateSync(join(folder, file), bytes.length - 9), 'bytes, but should have'],
-    [() => writeFileSync(join(folder, file), bytes.with(bytes.length >> 1, 0)), file],
+    [() => writeFileSync(join(folder, file), bytes.with(middle, bytes.readUInt8(middle) ^ 0xff)), file],
     [() => rmSync(join(folder, file)), 'is missing'],
   ] as const) {
     corruption();

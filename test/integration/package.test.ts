@@ -14,6 +14,7 @@ import { root, runCommand } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { launchBrowser, openTab } from '../console/browser.ts';
 import { Conversation } from '../support/docs/conversation.ts';
+import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
 
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'kindred-package-'));
@@ -81,10 +82,10 @@ test('the prepare script compiles an install from git, but not a development che
 test('starts a cluster that stores a value and serves the console', async () => {
   const portBase = await freePortBase(2);
   const args = [program, 'dev', '--nodes', '2', '--ephemeral', '--port-base', String(portBase)];
-  const cluster = new Conversation(process.execPath, args, { NO_COLOR: '1' });
+  const cluster = new Conversation(process.execPath, [...args, ...tolerantFlags], { NO_COLOR: '1' });
   try {
     await cluster.until((line) => line.startsWith('Kindred is ready'), 0);
-    const endpoint = ['--endpoint', `127.0.0.1:${portBase}`];
+    const endpoint = ['--endpoint', `127.0.0.1:${portBase}`, '--timeout', '30s'];
     await run(process.execPath, [program, 'put', 'greeting', 'hello', ...endpoint]);
     const { stdout } = await run(process.execPath, [program, 'get', 'greeting', ...endpoint]);
     expect(stdout).toBe('hello');

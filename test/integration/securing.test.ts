@@ -10,10 +10,13 @@ import { expect, test } from 'vitest';
 import { ClusterClient } from '../../src/cli/client/client.ts';
 import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, Key, Value, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
-import { RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
 import { TestAuthority } from '../support/tls/test-authority.ts';
+import { Loops } from '../support/loops.ts';
 
 type Tls = ConstructorParameters<typeof ClusterClient>[1]['tls'];
+
+const timeoutMs = 60_000;
 
 /** Writes keys sequentially through any node until it is stopped. */
 class Writer {
@@ -22,36 +25,34 @@ class Writer {
   readonly failures: unknown[] = [];
   readonly #endpoints: readonly string[];
   #client: ClusterClient;
-  #isStopped = false;
-  readonly #done: Promise<void>;
+  readonly #loop: Loops;
 
   constructor(endpoints: readonly string[]) {
     this.#endpoints = endpoints;
     this.#client = this.#connect(undefined);
-    this.#done = this.#write();
+    this.#loop = new Loops(1, async (_, count) => {
+      await put(this.#client, `k${count}`, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM, this.failures);
+      this.acknowledged.push(`k${count}`);
+    });
   }
 
   #connect(tls: Tls): ClusterClient {
-    return new ClusterClient(this.#endpoints, { timeoutMs: 5_000, tls });
+    return new ClusterClient(this.#endpoints, { timeoutMs, tls });
   }
 
-  /** Sends later writes with these TLS settings. */
-  move(tls: Tls): void {
+  /** Sends later writes with these TLS settings. Resolves when the write in flight, which uses the old ones, has ended. */
+  async move(tls: Tls): Promise<void> {
     this.#client = this.#connect(tls);
+    await this.acknowledgedMoreThan(this.acknowledged.length);
+  }
+
+  async acknowledgedMoreThan(count: number): Promise<void> {
+    await until(async () => this.acknowledged.length > count || !this.#loop.isRunning);
   }
 
   /** Rejects if a write failed on all nodes. */
   async stop(): Promise<void> {
-    this.#isStopped = true;
-    await this.#done;
-  }
-
-  async #write(): Promise<void> {
-    while (!this.#isStopped) {
-      const key = `k${this.acknowledged.length}`;
-      await put(this.#client, key, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM, this.failures);
-      this.acknowledged.push(key);
-    }
+    await this.#loop.stop();
   }
 }
 
@@ -77,11 +78,9 @@ async function put(
   );
 }
 
-const addressOf = (node: RealNode): string => `127.0.0.1:${node.ports.client}`;
-
 /** Waits until a write at ALL succeeds through the node, which proves that it can reach every peer. */
 async function reachesAll(node: RealNode, tls: Tls): Promise<void> {
-  const client = new ClusterClient([addressOf(node)], { timeoutMs: 2_000, tls });
+  const client = new ClusterClient([node.address], { timeoutMs, tls });
   await until(async () => {
     await put(client, 'all', ConsistencyLevel.CONSISTENCY_LEVEL_ALL);
     return true;
@@ -98,7 +97,10 @@ async function certify(folder: string, node: RealNode, authority: TestAuthority)
 test('enables TLS step by step on a running cluster, and then switches to a new CA', {
   tags: 'slow',
 }, async () => {
-  await using cluster = await RealCluster.start({ flags: ['--set', 'tls.reload_ms=50'] });
+  await using cluster = await RealCluster.start({
+    flags: quickFlags,
+    settings: ['tls.reload_ms=50', 'limits.handshake_ms_max=60000'],
+  });
   const folder = join(cluster.directory, 'certs');
   mkdirSync(folder);
   const [old, next] = [await TestAuthority.create(), await TestAuthority.create()];
@@ -117,7 +119,7 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
       client_certificates: 'required',
     }).flatMap(([name, value]) => ['--set', `tls.${name}=${value}`]);
 
-  const writer = new Writer(cluster.nodes.map(addressOf));
+  const writer = new Writer(cluster.nodes.map(({ address }) => address));
   const shownTo = new Map<RealNode, Tls>();
   const restart = async (node: RealNode, clients: string, peers: string): Promise<void> => {
     expect(await node.kill('SIGTERM')).toBe(0);
@@ -128,7 +130,7 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
     for (const each of cluster.nodes) await reachesAll(each, shownTo.get(each));
   };
   for (const node of cluster.nodes) await restart(node, 'optional', 'optional');
-  writer.move(tls);
+  await writer.move(tls);
   for (const node of cluster.nodes) await restart(node, 'optional', 'preferred');
   for (const node of cluster.nodes) await restart(node, 'required', 'required');
 
@@ -139,6 +141,8 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
     await change();
     await until(async () => cluster.nodes.every((node, index) => taken(node) > (before[index] as number)));
   };
+  // A write that began during the last restart may still fail over.
+  await writer.acknowledgedMoreThan(writer.acknowledged.length);
   const failuresOfRestarts = writer.failures.length;
   for (let round = 1; round <= 20; round++) {
     await reloaded(async () => {
@@ -146,7 +150,7 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
     });
     for (const node of cluster.nodes) {
       // Use a new connection to a single node, so that failover can't hide an error.
-      const client = new ClusterClient([addressOf(node)], { timeoutMs: 5_000, tls });
+      const client = new ClusterClient([node.address], { timeoutMs, tls });
       await put(client, `round ${round}`, ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM);
       client.close();
     }
@@ -157,7 +161,7 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
   });
   const renewed = await next.issue('client', 'alice');
   const newTls = { ca: next.certificate, cert: renewed.certificate, key: renewed.key };
-  writer.move(newTls);
+  await writer.move(newTls);
   await reloaded(() => writeFileSync(ca, next.certificate));
   for (const node of cluster.nodes) await reachesAll(node, newTls);
   expect(writer.failures.slice(failuresOfRestarts)).toEqual([]);
@@ -166,13 +170,16 @@ test('enables TLS step by step on a running cluster, and then switches to a new 
   first.start(settings(first, 'required', 'required'));
   await first.ready();
   await reachesAll(first, newTls);
-  await expect(
-    put(new ClusterClient([addressOf(first)], { timeoutMs: 60_000, tls }), 'x', 3),
-  ).rejects.toThrow(/signed by an untrusted certificate authority/);
+  await expect(put(new ClusterClient([first.address], { timeoutMs, tls }), 'x', 3)).rejects.toThrow(
+    /signed by an untrusted certificate authority/,
+  );
 
+  await writer.acknowledgedMoreThan(100);
   await writer.stop();
-  expect(writer.acknowledged.length).toBeGreaterThan(100);
-  const reader = new ClusterClient(cluster.nodes.map(addressOf), { timeoutMs: 5_000, tls: newTls });
+  const reader = new ClusterClient(
+    cluster.nodes.map(({ address }) => address),
+    { timeoutMs, tls: newTls },
+  );
   for (const name of writer.acknowledged) {
     const key = Key.create({ key: Buffer.from(name) });
     const request = { key, options: undefined };

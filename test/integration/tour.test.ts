@@ -1,6 +1,6 @@
 /**
  * Runs the examples of the READMEs, "Get started" and "Concepts" against one `kindred dev` cluster, and compares their output with the pages.
- * Only the ports differ, and programs use the client's source instead of an installed package. The grpcurl examples are skipped if grpcurl
+ * Only the ports and timeouts differ, and programs use the client's source instead of an installed package. The grpcurl examples are skipped if grpcurl
  * is not on the PATH.
  *
  * @module-tag slow
@@ -14,6 +14,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/docs/transcript.ts';
+import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
+import { devSettled } from '../support/clusters/settled.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 /**
@@ -45,8 +47,9 @@ beforeAll(async () => {
   portBase = await freePortBase(3);
   project = saveProjectFiles();
   const args = ['src/main.ts', 'dev', '--ephemeral', '--commands', '--port-base', String(portBase)];
-  cluster = new Conversation(process.execPath, args, { NO_COLOR: '1' });
+  cluster = new Conversation(process.execPath, [...args, ...tolerantFlags], { NO_COLOR: '1' });
   await cluster.until((line) => line.startsWith('Kindred is ready'), 0);
+  await devSettled(portBase, 3);
   shell = new Conversation('bash', ['--norc'], {
     KINDRED_ENDPOINT: `127.0.0.1:${portBase}`,
     NO_COLOR: '1',

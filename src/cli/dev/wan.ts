@@ -63,7 +63,7 @@ export class Wan {
 
 /** Forwards connections to a local port. Bytes travel to that port over the link `out`, and return over `back`. */
 export class TcpProxy {
-  protected readonly sockets: Set<Socket> = new Set();
+  protected readonly openSockets: Set<Socket> = new Set();
   protected readonly server: Server = createServer(socketOptions, (near) => this.accept(this.#track(near)));
   readonly #targetPort: number;
   readonly #out: WanLink;
@@ -83,7 +83,7 @@ export class TcpProxy {
 
   async close(): Promise<void> {
     const closed = once(this.server.close(), 'close');
-    for (const socket of this.sockets) socket.destroy();
+    for (const socket of this.openSockets) socket.destroy();
     await closed;
   }
 
@@ -117,8 +117,8 @@ export class TcpProxy {
   }
 
   #track(socket: Socket): Socket {
-    this.sockets.add(socket);
+    this.openSockets.add(socket);
     // An error closes the socket, and the flow passes that on to the other end.
-    return socket.on('error', () => {}).on('close', () => this.sockets.delete(socket));
+    return socket.on('error', () => {}).on('close', () => this.openSockets.delete(socket));
   }
 }

@@ -1,6 +1,6 @@
 /** Defines when a cluster is ready for a test, whether its nodes are processes or run in this one. */
 
-import { type Channel, createClient } from 'nice-grpc';
+import { type Channel, createChannel, createClient } from 'nice-grpc';
 import { BucketServiceDefinition, ConflictPolicy } from '../../../src/gen/kindred/v1/bucket.ts';
 import { NodeState, TopologyServiceDefinition } from '../../../src/gen/kindred/v1/topology.ts';
 import { waitFor } from './until.ts';
@@ -35,6 +35,18 @@ export async function settled(
     return true;
   });
   if (exited !== undefined) throw new Error(`${exited.id} exited before the cluster had settled`);
+}
+
+/** Waits for the nodes of `kindred dev`, which reports that it is ready as soon as each node has a quorum. */
+export async function devSettled(portBase: number, count: number): Promise<void> {
+  const nodes = Array.from({ length: count }, (_, index) => ({
+    id: `the node on port ${portBase + index}`,
+    channel: createChannel(`127.0.0.1:${portBase + index}`),
+    httpOrigin: `http://127.0.0.1:${portBase + index + 200}`,
+  }));
+  await settled(nodes).finally(() => {
+    for (const { channel } of nodes) channel.close();
+  });
 }
 
 /** Throws an error with the reason if the node hasn't settled. */

@@ -9,6 +9,8 @@ const stepMs = 120_000;
 export class Conversation {
   readonly process: ChildProcess;
   readonly lines: string[] = [];
+  /** Lines can still arrive after the process has exited. */
+  #isClosed = false;
   #wake: () => void = () => undefined;
 
   constructor(command: string, args: readonly string[], environment: NodeJS.ProcessEnv) {
@@ -24,7 +26,10 @@ export class Conversation {
         this.#wake();
       });
     }
-    this.process.once('close', () => this.#wake());
+    this.process.once('close', () => {
+      this.#isClosed = true;
+      this.#wake();
+    });
   }
 
   say(line: string): void {
@@ -45,7 +50,7 @@ export class Conversation {
       }
       const printed = this.lines.slice(from).join('\n');
       if (deadline.aborted) throw new Error(`timed out after ${timeoutMs} ms; output so far:\n${printed}`);
-      if (this.process.exitCode !== null) throw new Error(`the process exited; output:\n${printed}`);
+      if (this.#isClosed) throw new Error(`the process exited; output:\n${printed}`);
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
         deadline.addEventListener('abort', () => resolve(), { once: true });

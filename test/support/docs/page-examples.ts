@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { expect } from 'vitest';
 import { freePortBase } from '../../../tools/free-ports.ts';
 import { program } from '../clusters/program.ts';
+import { devSettled } from '../clusters/settled.ts';
 import { Conversation } from './conversation.ts';
 import { Shell } from './shell.ts';
 import { Bindings, mismatch, type TranscriptStep } from './transcript.ts';
@@ -55,6 +56,7 @@ export class PageExamples {
   static async start(page: PageOptions): Promise<PageExamples> {
     const examples = new PageExamples(page, await freePortBase(page.nodesMax ?? page.nodes));
     await examples.#cluster.until((line) => line.startsWith('Kindred is ready'), 0);
+    await devSettled(examples.#portBase, page.nodes * (page.regions?.split(',').length ?? 1));
     return examples;
   }
 

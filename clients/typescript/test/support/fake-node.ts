@@ -1,6 +1,7 @@
 /** A scripted server that uses the client's own message types, and some responses for it. */
 
-import { connect, createServer as createTcpServer, type Socket, type Server as TcpServer } from 'node:net';
+import { TcpProxy } from '../../../../src/cli/dev/wan.ts';
+import { WanLink } from '../../../../src/cli/dev/wan-link.ts';
 import type { CallContext } from 'nice-grpc';
 import { ScriptedServer } from '../../../../test/support/grpc/scripted-server.ts';
 import {
@@ -67,62 +68,36 @@ export interface Behavior {
   readonly watchTopology?: () => AsyncIterable<WatchTopologyResponse>;
 }
 
-/** A running fake node. All its connections go through a relay, so that a test can cut them. */
-export class FakeNode {
-  readonly address: string;
+/** A running fake node. All its connections go through a proxy, so that a test can cut them. */
+export class FakeNode extends TcpProxy {
+  address = '';
   readonly #server: ScriptedServer;
-  readonly #relay: TcpServer;
-  readonly #sockets: ReadonlySet<Socket>;
 
-  private constructor(
-    address: string,
-    server: ScriptedServer,
-    relay: TcpServer,
-    sockets: ReadonlySet<Socket>,
-  ) {
-    this.address = address;
+  private constructor(server: ScriptedServer) {
+    super(server.port, new WanLink(), new WanLink());
     this.#server = server;
-    this.#relay = relay;
-    this.#sockets = sockets;
   }
 
   static async start(behavior: Behavior): Promise<FakeNode> {
     const server = new ScriptedServer(services, behavior);
     await server.listen();
-    const sockets = new Set<Socket>();
-    const relay = createTcpServer((socket) => {
-      const onward = connect(server.port, '127.0.0.1');
-      for (const [one, other] of [
-        [socket, onward],
-        [onward, socket],
-      ] as const) {
-        sockets.add(one);
-        one.pipe(other);
-        one.on('error', () => other.destroy());
-        one.on('close', () => {
-          sockets.delete(one);
-          other.destroy();
-        });
-      }
-    });
-    await new Promise<void>((resolve) => relay.listen(0, '127.0.0.1', resolve));
-    const address = relay.address();
-    if (address === null || typeof address === 'string') throw new Error('the relay has no port');
-    return new FakeNode(`127.0.0.1:${address.port}`, server, relay, sockets);
+    const node = new FakeNode(server);
+    node.address = `127.0.0.1:${await node.listen()}`;
+    return node;
   }
 
   /** The number of open sockets. Each connection has two. */
   get sockets(): number {
-    return this.#sockets.size;
+    return this.openSockets.size;
   }
 
   /** Breaks all connections. New ones are accepted. */
   cut(): void {
-    for (const socket of this.#sockets) socket.resetAndDestroy();
+    for (const socket of this.openSockets) socket.resetAndDestroy();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#relay.close();
+    this.server.close();
     this.cut();
     this.#server.close();
   }
