@@ -4,9 +4,12 @@
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Readable } from 'node:stream';
+import { createGunzip } from 'node:zlib';
 import type { UploadBudget } from '../core/admission/upload-window.ts';
 import { grouped } from '../core/coordinator/failure.ts';
 import type { Env } from '../env/env.ts';
+import { expectsContinue } from './message-rules.ts';
 import { Rejection } from './problem.ts';
 
 export interface BodyReaderDependencies {
@@ -20,7 +23,7 @@ export interface BodyReaderOptions {
   readonly bodyMsMax: number;
 }
 
-/** The part of an `Exchange` that reading its body needs. */
+/** The parts of an `Exchange` that the reader uses. */
 interface Upload {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
@@ -42,15 +45,37 @@ export class BodyReader {
     this.#options = options;
   }
 
+  /** Returns the decoded body. `bytesMax` applies both before and after decompression. */
   read(exchange: Upload, bytesMax: number = this.#options.messageBytesMax): Promise<Buffer> {
     const { request, response } = exchange;
-    const { 'content-length': length, 'content-encoding': encoding = 'identity' } = request.headers;
-    if (encoding.toLowerCase() !== 'identity') {
-      response.setHeader('Accept-Encoding', 'identity');
-      return Promise.reject(compressedBody());
+    const coding = codingOf(request.headers['content-encoding']);
+    if (coding === 'unsupported') {
+      response.setHeader('Accept-Encoding', 'gzip');
+      return Promise.reject(unsupportedCoding(415, 'Content-Encoding'));
     }
-    const expectedBytes = length === undefined ? bytesMax : Number(length);
+    const expectedBytes = Number(request.headers['content-length'] ?? bytesMax);
     if (expectedBytes > bytesMax) return Promise.reject(oversizedBody(bytesMax));
+    // Ask for the body only now, so that a client whose headers are rejected doesn't upload it.
+    if (expectsContinue(request)) response.writeContinue();
+    const body = this.#collect(exchange, request, expectedBytes);
+    return coding === 'gzip' ? body.then((bytes) => this.gunzip(exchange, bytes, bytesMax)) : body;
+  }
+
+  /** Decompresses in the thread pool, and stops as soon as the output exceeds `bytesMax` or the upload budget. */
+  async gunzip(exchange: Upload, compressed: Buffer, bytesMax: number): Promise<Buffer> {
+    // The Connect protocol forbids decompressing an empty message.
+    if (compressed.length === 0) return compressed;
+    const output = createGunzip({ chunkSize: 64 * 1024 }).end(compressed);
+    try {
+      return await this.#collect(exchange, output, bytesMax, compressed.length);
+    } finally {
+      output.destroy();
+    }
+  }
+
+  /** Buffers `source`, which is either the request or a decompressor. The decompressor's `inputBytes` also use the budget. */
+  #collect(exchange: Upload, source: Readable, bytesMax: number, inputBytes = 0): Promise<Buffer> {
+    const { request, response } = exchange;
     return new Promise((resolve, reject) => {
       // Chunks are copied into one growing buffer, because a list of tiny chunks would use far more memory than the body itself.
       let buffer = noBytes;
@@ -58,9 +83,10 @@ export class BodyReader {
       let reserved = 0;
       let isReading = true;
       const stop = (error?: Rejection): void => {
+        if (!isReading) return;
         isReading = false;
         timer.cancel();
-        request.off('data', add).off('end', stop);
+        source.off('data', add).off('end', stop);
         // The budget covers only the upload, because the response may be a stream that stays open for hours.
         this.#dependencies.uploads.giveBack(reserved);
         if (this.#overdrawn === exchange) this.#overdrawn = undefined;
@@ -69,8 +95,8 @@ export class BodyReader {
         buffer = noBytes;
       };
       const grow = (chunk: Buffer): boolean => {
-        const capacity = Math.min(expectedBytes, Math.max(size + chunk.length, size * 2));
-        const extra = Math.max(0, capacity - freeBytes) - reserved;
+        const capacity = Math.min(bytesMax, Math.max(size + chunk.length, size * 2));
+        const extra = Math.max(0, inputBytes + capacity - freeBytes) - reserved;
         if (this.#dependencies.uploads.take(extra)) reserved += extra;
         else if ((this.#overdrawn ?? exchange) === exchange) this.#overdrawn = exchange;
         else return false;
@@ -100,7 +126,11 @@ export class BodyReader {
           ),
         );
       });
-      request.on('data', add).on('end', stop);
+      source.on('data', add).on('end', stop);
+      if (source !== request)
+        source.on('error', ({ message }) =>
+          stop(new Rejection(400, `the request body is not valid gzip: ${message}`, 'body')),
+        );
       exchange.onceOver(() => {
         if (isReading) stop(new Rejection(400, 'the connection closed before the request body was complete'));
       });
@@ -108,8 +138,18 @@ export class BodyReader {
   }
 }
 
-export function compressedBody(): Rejection {
-  return new Rejection(415, 'compressed requests are not supported: send the request uncompressed', 'body');
+/** Interprets `Content-Encoding`, or its equivalent in Connect or gRPC-Web. */
+export function codingOf(header: string | undefined): 'identity' | 'gzip' | 'unsupported' {
+  if (!header || /^identity$/i.test(header)) return 'identity';
+  return /^(?:x-)?gzip$/i.test(header) ? 'gzip' : 'unsupported';
+}
+
+export function unsupportedCoding(status: 415 | 501, header: string): Rejection {
+  return new Rejection(
+    status,
+    `unsupported ${header}; the supported encodings are gzip and identity`,
+    header,
+  );
 }
 
 function oversizedBody(bytesMax: number): Rejection {

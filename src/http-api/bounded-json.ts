@@ -1,4 +1,4 @@
-/** Parses untrusted JSON. The structure is checked first, because a few megabytes of brackets would take hundreds to parse. */
+/** Parses untrusted JSON. The structure is checked first, because parsing a few megabytes of brackets can allocate hundreds of megabytes. */
 
 import { isUtf8 } from 'node:buffer';
 import { grouped } from '../core/coordinator/failure.ts';

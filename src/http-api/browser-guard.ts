@@ -22,7 +22,7 @@ const exposedHeaders = [
 export class BrowserGuard {
   readonly #hosts: () => readonly string[];
   readonly #origins: ReadonlySet<string>;
-  /** The last Host header that can never become invalid. Most requests repeat it. */
+  /** Caches the last Host header that was an IP address or `localhost`, because those are always accepted. */
   #lastAddress: string | undefined;
 
   constructor({ hosts, origins }: BrowserGuardOptions) {
@@ -64,7 +64,7 @@ export class BrowserGuard {
       response.setHeader('Access-Control-Expose-Headers', exposedHeaders);
       return undefined;
     }
-    // A proxy may change the scheme and the Host header, so prefer the browser's own verdict, which a page can't forge.
+    // A proxy may change the scheme and the Host header, so prefer Sec-Fetch-Site, which a page can't forge.
     const isOwn =
       site === undefined
         ? origin === `http://${host}` || origin === `https://${host}`

@@ -13,7 +13,9 @@ import * as grpcWeb from '@connectrpc/connect/protocol-grpc-web';
 import { descriptors } from '../gen/descriptors.ts';
 import { ErrorDetail } from '../gen/kindred/v1/types.ts';
 import type { RpcError } from '../grpc-server/rpc-error.ts';
+import { codingOf } from './body-reader.ts';
 import { problemOf } from './problem.ts';
+import { traceError } from './request-span.ts';
 
 export const registry: FileRegistry = createFileRegistry(fromBinary(FileDescriptorSetSchema, descriptors));
 const errorDetail = registry.getMessage('kindred.v1.ErrorDetail') as DescMessage;
@@ -41,7 +43,7 @@ export function protocolOf({ method, headers }: IncomingMessage): Protocol | und
   return { kind: 'grpc-web', isBinary: web.binary, contentType };
 }
 
-/** Sends the headers of a response that consists of envelopes, unless they have been sent. */
+/** Sends the headers of a streamed response. Later calls do nothing. */
 export function startEnvelopes(response: ServerResponse, { contentType }: Protocol): void {
   // Without X-Accel-Buffering, nginx would hold back the messages of a stream.
   if (!response.headersSent)
@@ -50,11 +52,15 @@ export function startEnvelopes(response: ServerResponse, { contentType }: Protoc
 
 /** Ends a call with its status. A successful unary Connect call has no status, so it doesn't use this function. */
 export function endCall(response: ServerResponse, protocol: Protocol, error: RpcError | undefined): void {
+  if (error !== undefined) traceError(response, error);
   const failure = error && connectErrorOf(error);
   if (protocol.kind === 'connect-unary' && error !== undefined && failure !== undefined) {
     const body = connect.errorToJsonBytes(failure, undefined);
-    response.writeHead(connect.codeToHttpStatus(failure.code), {
-      ...problemOf(error, 'POST').headers,
+    const { status, headers } = problemOf(error, 'POST');
+    // Connect's usual status, 429, would invite proxies to retry a gzip bomb. Connect clients read the code from the body.
+    const isOversizedGzip = status === 413 && codingOf(response.req.headers['content-encoding']) === 'gzip';
+    response.writeHead(isOversizedGzip ? 413 : connect.codeToHttpStatus(failure.code), {
+      ...headers,
       'Content-Type': connect.contentTypeUnaryJson,
       'Content-Length': body.length,
     });

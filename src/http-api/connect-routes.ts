@@ -3,16 +3,17 @@
  * decoded. The library's own request handler isn't used, because its errors for malformed requests can't carry a write outcome.
  */
 
-import type { IncomingHttpHeaders } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { type DescMethod, fromBinary, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
 import { compressedFlag, encodeEnvelope } from '@connectrpc/connect/protocol';
 import { timeoutMsOf } from '../grpc-server/grpc-protocol.ts';
 import { prefixBytes } from '../http2/grpc-framing.ts';
-import { compressedBody } from './body-reader.ts';
+import { codingOf, unsupportedCoding } from './body-reader.ts';
 import { boundedJsonText } from './bounded-json.ts';
 import { endCall, type Protocol, protocolOf, registry, startEnvelopes } from './connect-protocols.ts';
 import type { Exchange } from './exchange.ts';
 import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
+import type { Target } from './request-span.ts';
 
 export const connectPrefix = '/kindred.v1.';
 
@@ -24,6 +25,20 @@ const methods: ReadonlyMap<string, DescMethod> = new Map(
 
 /** JSON may be this many times larger than the message limit, because it encodes bytes in base64 and spells out field names. */
 const jsonGrowth = 1.5;
+
+/** The header in which a client names its compression, and the header in which the server lists what it supports. */
+const codingHeaders: Readonly<Record<Protocol['kind'], { used: string; accepted: string }>> = {
+  'connect-unary': { used: 'content-encoding', accepted: 'Accept-Encoding' },
+  'connect-stream': { used: 'connect-content-encoding', accepted: 'Connect-Accept-Encoding' },
+  'grpc-web': { used: 'grpc-encoding', accepted: 'Grpc-Accept-Encoding' },
+};
+
+export function connectTarget(request: IncomingMessage, path: string): Target {
+  if (!methods.has(path)) return {};
+  const kind = protocolOf(request)?.kind;
+  if (kind === undefined) return { route: path };
+  return { route: path, rpc: path.slice(1), system: kind === 'grpc-web' ? 'grpc' : 'connect_rpc' };
+}
 
 export async function serveConnect(exchange: Exchange, messageBytesMax: number): Promise<void> {
   const { request, response, context } = exchange;
@@ -82,10 +97,20 @@ async function readMessage(
   { kind, isBinary }: Protocol,
   messageBytesMax: number,
 ): Promise<Buffer> {
-  const body = await exchange.body(
-    isBinary ? messageBytesMax + prefixBytes : Math.ceil(messageBytesMax * jsonGrowth),
-  );
-  const message = kind === 'connect-unary' ? body : openEnvelope(body);
+  const { used, accepted } = codingHeaders[kind];
+  const coding = codingOf(exchange.request.headers[used]?.toString());
+  if (coding === 'unsupported') {
+    exchange.response.setHeader(accepted, 'gzip');
+    throw unsupportedCoding(501, used);
+  }
+  const bytesMax = isBinary ? messageBytesMax + prefixBytes : Math.ceil(messageBytesMax * jsonGrowth);
+  const body = await exchange.body(bytesMax);
+  let message = kind === 'connect-unary' ? body : openEnvelope(body);
+  if (kind !== 'connect-unary' && body[0] === compressedFlag) {
+    if (coding !== 'gzip')
+      throw new Rejection(400, `a compressed message requires the header ${used}: gzip`, used);
+    message = await exchange.gunzip(message, bytesMax);
+  }
   return isBinary ? message : binaryOf(method, message);
 }
 
@@ -129,13 +154,13 @@ function timeoutOf(headers: IncomingHttpHeaders, { kind }: Protocol): number {
 
 /** Returns the message in a body that must consist of exactly one envelope. */
 function openEnvelope(body: Buffer): Buffer {
-  if (body[0] === compressedFlag) throw compressedBody();
-  if (body.length >= prefixBytes && body[0] === 0 && body.readUInt32BE(1) === body.length - prefixBytes) {
+  const hasPrefix = body.length >= prefixBytes && (body[0] === 0 || body[0] === compressedFlag);
+  if (hasPrefix && body.readUInt32BE(1) === body.length - prefixBytes) {
     return body.subarray(prefixBytes);
   }
   throw new Rejection(
     400,
-    'the request body must contain exactly one message, preceded by a zero byte and its 4-byte length',
+    'the request body must contain exactly one message, preceded by a flag byte (0 or 1) and its 4-byte length',
     'body',
   );
 }

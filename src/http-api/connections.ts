@@ -3,7 +3,7 @@
  * authenticated request. The port has room for more connections than that, so health checks and scrapes can always connect.
  */
 
-import { type Server, STATUS_CODES } from 'node:http';
+import { type Server, type ServerResponse, STATUS_CODES } from 'node:http';
 import type { Socket } from 'node:net';
 import { slotOf } from '../env/connection-slots.ts';
 import type { Env } from '../env/env.ts';
@@ -13,10 +13,12 @@ import { problemOf, Rejection } from './problem.ts';
 
 export interface Connection {
   readonly socket: Socket;
-  /** The credentials of the latest request. Later requests with the same credentials reuse its rights. */
+  /** The credentials of the latest request. They cache the caller's permissions for later requests. */
   shown: PresentedCredentials;
   /** The number of requests whose responses are unfinished. It exceeds 1 only if the client pipelines requests. */
   requests: number;
+  /** The response to the current request, once the node has started to read that request's body. */
+  uploading?: ServerResponse | undefined;
   /** An `aged` connection closes after the response to its next request. An `expired` one closes after any response. */
   phase: 'fresh' | 'aged' | 'expired';
 }
@@ -52,8 +54,11 @@ export class Connections {
       if (socket.writableLength > 0 || !this.#isBusy(socket)) socket.destroy();
     });
     server.on('clientError', (error: NodeJS.ErrnoException, socket: Socket) => {
-      // If a request is in progress, the client would mistake this error for the outcome of that request.
-      if (socket.writable && !this.#isBusy(socket)) socket.write(malformedResponse(error.code));
+      const response = this.#known.get(socket)?.uploading;
+      const isBodyBroken = response?.req.complete === false && !response.headersSent;
+      // If a complete request is in progress, the client would mistake this error for the outcome of that request.
+      if (socket.writable && (isBodyBroken || !this.#isBusy(socket)))
+        socket.write(malformedResponse(error.code));
       socket.destroy();
     });
   }
@@ -64,13 +69,13 @@ export class Connections {
       connection = { socket, shown: { authorization: undefined }, requests: 0, phase: 'fresh' };
       this.#known.set(socket, connection);
       this.#limitAge(connection);
-      // Without probes, a client that disappears during a silent stream would keep its slot.
+      // Without TCP keepalive, a client that disappears during a silent stream would keep its slot.
       socket.setKeepAlive(true, this.#options.stalledMsMax);
     }
     return connection;
   }
 
-  /** Gives an authenticated caller's connection one of the API's slots. Returns false if it has none and none is free. */
+  /** Reserves one of the API's slots for an authenticated connection. Returns false if other connections hold all the slots. */
   claim(connection: Connection): boolean {
     if (this.#api.has(connection)) return true;
     const { socket } = connection;
@@ -81,7 +86,7 @@ export class Connections {
     return true;
   }
 
-  /** Follows the same schedule as the client port. A client certificate is checked only once for each connection. */
+  /** Closes old connections on the same schedule as the client port, so that client certificates are checked again. */
   #limitAge(connection: Connection): void {
     const { env, endStreamsOf } = this.#dependencies;
     const { ageMs } = this.#options;
@@ -107,7 +112,8 @@ export class Connections {
 
 /** Returns the raw response to a request that node:http could not parse. */
 function malformedResponse(code: string | undefined): string {
-  const { status, headers, document } = problemOf(malformedRequest(code), 'GET');
+  // The method is unknown, so include the outcome in case the request is a write.
+  const { status, headers, document } = problemOf(malformedRequest(code), undefined);
   const body = `${JSON.stringify(document)}\n`;
   const fields = Object.entries({
     ...headers,

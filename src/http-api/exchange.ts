@@ -25,6 +25,7 @@ export class Exchange implements CallOrigin, CallStream {
   readonly connection: Connection;
   readonly context: ExchangeContext;
   readonly protocol = 'http';
+  readonly tracer: CallOrigin['tracer'];
   /** The client's timeout, measured from the arrival of the request. Set it before making a call. */
   timeoutMs: number = Number.POSITIVE_INFINITY;
   isAuthenticated = false;
@@ -35,12 +36,13 @@ export class Exchange implements CallOrigin, CallStream {
   constructor(
     context: ExchangeContext,
     connection: Connection,
-    request: IncomingMessage,
     response: ServerResponse,
+    tracer: CallOrigin['tracer'],
   ) {
     this.context = context;
     this.connection = connection;
-    this.request = request;
+    this.tracer = tracer;
+    this.request = response.req;
     this.response = response;
     this.#arrivedEpochMs = context.env.clock.wallMicros() / 1000;
   }
@@ -94,12 +96,23 @@ export class Exchange implements CallOrigin, CallStream {
   /** Called once, when the response has been sent or the connection has closed. */
   finish(): void {
     this.isOver = true;
+    if (this.connection.uploading === this.response) this.connection.uploading = undefined;
     for (const listener of this.#listeners) listener();
   }
 
-  /** Reads the whole body. Rejects with RpcError if it is too large, too slow or compressed, or if the node has no room for it. */
+  /** Reads the whole body. Rejects with RpcError if it is too large, too slow or malformed, or if the node is short of memory. */
   body(bytesMax?: number): Promise<Buffer> {
+    this.connection.uploading = this.response;
     return this.context.bodies.read(this, this.isAuthenticated ? bytesMax : unauthenticatedRequestBytesMax);
+  }
+
+  /** Decompresses a message from the body, with the same limits as `body`. */
+  gunzip(message: Buffer, bytesMax: number): Promise<Buffer> {
+    return this.context.bodies.gunzip(
+      this,
+      message,
+      this.isAuthenticated ? bytesMax : unauthenticatedRequestBytesMax,
+    );
   }
 
   /** Writes part of a streamed response. Under backpressure, returns a promise that resolves when the next part may be written. */

@@ -11,19 +11,23 @@ import type { Env } from '../env/env.ts';
 import type { InProcessTransport } from '../grpc-server/transports/in-process.ts';
 import type { HttpApplication, Readiness, Stranger } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
+import type { Tracer } from '../observe/tracing/span.ts';
 import { BodyReader, type BodyReaderDependencies } from './body-reader.ts';
 import { BrowserGuard, servePreflight } from './browser-guard.ts';
 import { endCall, protocolOf } from './connect-protocols.ts';
-import { connectPrefix, serveConnect } from './connect-routes.ts';
+import { connectPrefix, connectTarget, serveConnect } from './connect-routes.ts';
 import { type Connection, Connections } from './connections.ts';
 import { ConsoleFiles, isConsoleUrl } from './console-files.ts';
 import { Exchange, type ExchangeContext } from './exchange.ts';
 import { endEvents } from './keys/event-stream.ts';
-import { serveKeys } from './keys/key-routes.ts';
+import { keysTarget, serveKeys } from './keys/key-routes.ts';
+import { checkMessage } from './message-rules.ts';
 import { Rejection, rpcErrorOf, sendProblem } from './problem.ts';
+import { type Target, traceRequest } from './request-span.ts';
 
 export interface HttpApiDependencies extends BodyReaderDependencies {
   readonly log: Logger;
+  readonly tracer: Tracer | undefined;
   readonly readiness: () => Readiness;
   /** Returns the node's host names, including those in its current certificate. */
   readonly ownNames: () => readonly string[];
@@ -35,12 +39,12 @@ export interface HttpApiDependencies extends BodyReaderDependencies {
 const urlBytesMax = 16 * 1024;
 /** The time limit for the headers of a request. */
 const headersMsMax = 5_000;
-/** This exceeds the 60 seconds that most proxies keep an idle connection, so that they don't reuse one that is being closed. */
+/** Most proxies close an idle connection after 60 seconds. The node waits longer, so a proxy never reuses a closing connection. */
 const idleMsMax = 65_000;
-/** How long a client may read nothing. While memory is short, admission control disconnects it sooner. */
+/** How long a client may stop reading its response. If memory is short, admission control disconnects the client sooner. */
 const stalledMsMax = 60_000;
 /** The grace period for in-flight responses when the node stops. */
-const goodbyeMs = 1_000;
+const shutdownGraceMs = 1_000;
 const pipelinedRequestsMax = 16;
 
 export class HttpApi implements HttpApplication {
@@ -48,6 +52,7 @@ export class HttpApi implements HttpApplication {
   readonly #connectionsMax: () => number;
   readonly #config: Config;
   readonly #env: Env;
+  readonly #tracer: Tracer | undefined;
   readonly #guard: BrowserGuard;
   readonly #connections: Connections;
   readonly #console: ConsoleFiles | undefined;
@@ -60,6 +65,7 @@ export class HttpApi implements HttpApplication {
     const { http, limits } = config;
     this.#config = config;
     this.#env = dependencies.env;
+    this.#tracer = dependencies.tracer;
     this.#guard = new BrowserGuard({
       hosts: () => [...dependencies.ownNames(), ...http.allowedHosts],
       origins: http.allowedOrigins,
@@ -78,11 +84,16 @@ export class HttpApi implements HttpApplication {
       // `BodyReader` times out first. This limit applies to a body that is being discarded.
       requestTimeout: 2 * headersMsMax + http.bodyMsMax,
       keepAliveTimeout: idleMsMax,
+      // `checkMessage` reports a missing Host header with a problem document.
+      requireHostHeader: false,
     };
   }
 
   attach(server: Server): void {
     this.#connections.attach(server);
+    // Without these listeners, node:http would respond to an Expect header before the request has been checked.
+    for (const event of ['checkContinue', 'checkExpectation'])
+      server.on(event, (request, response) => server.emit('request', request, response));
   }
 
   /** Starts serving calls. Until then, they fail with 503. */
@@ -99,7 +110,7 @@ export class HttpApi implements HttpApplication {
   flush(): Promise<void> {
     if (this.#exchanges === 0) return Promise.resolve();
     return new Promise((resolve) => {
-      const bound = this.#env.timers.after(goodbyeMs, resolve);
+      const bound = this.#env.timers.after(shutdownGraceMs, resolve);
       this.#onIdle = () => {
         bound.cancel();
         resolve();
@@ -108,22 +119,26 @@ export class HttpApi implements HttpApplication {
   }
 
   serve(request: IncomingMessage, response: ServerResponse, stranger: Stranger | undefined): void {
+    const tracer =
+      this.#tracer && traceRequest(this.#tracer, response, this.#env.clock.monotonicMs(), targetOf);
     response.setHeader('X-Content-Type-Options', 'nosniff');
     const isStatic = isConsoleUrl(request.url ?? '');
-    const foreign =
-      this.#guard.checkHost(request) ?? (isStatic ? undefined : this.#guard.checkOrigin(request, response));
-    if (foreign === undefined && servePreflight(request, response)) return;
+    const rejection =
+      checkMessage(request, response) ??
+      this.#guard.checkHost(request) ??
+      (isStatic ? undefined : this.#guard.checkOrigin(request, response));
+    if (rejection === undefined && servePreflight(request, response)) return;
     // The console's files need no client certificate. They do need TLS, or the console would send its token in plaintext.
     const connection =
-      foreign ?? this.#admit(response, isStatic && 'encrypted' in request.socket ? undefined : stranger);
+      rejection ?? this.#admit(response, isStatic && 'encrypted' in request.socket ? undefined : stranger);
     if (connection instanceof Rejection) reject(response, connection);
     else if (isStatic) this.#serveConsole(request, response);
     else {
       connection.requests++;
       // A pipelined request waits until its response owns the socket. This keeps writes in order, and only then does node:http
       // report a closed connection to the response.
-      if (response.socket !== null) this.#dispatch(connection, request, response);
-      else response.once('socket', () => queueMicrotask(() => this.#dispatch(connection, request, response)));
+      if (response.socket !== null) this.#dispatch(connection, response, tracer);
+      else response.once('socket', () => queueMicrotask(() => this.#dispatch(connection, response, tracer)));
     }
   }
 
@@ -157,9 +172,9 @@ export class HttpApi implements HttpApplication {
       reject(response, new Rejection(404, 'the console is disabled. To enable it, set http.console to true'));
   }
 
-  #dispatch(connection: Connection, request: IncomingMessage, response: ServerResponse): void {
+  #dispatch(connection: Connection, response: ServerResponse, tracer: Exchange['tracer']): void {
     if (this.#isDraining || connection.phase !== 'fresh') response.shouldKeepAlive = false;
-    const exchange = new Exchange(this.#context, connection, request, response);
+    const exchange = new Exchange(this.#context, connection, response, tracer);
     this.#exchanges++;
     response.on('close', () => {
       connection.requests--;
@@ -185,6 +200,11 @@ export class HttpApi implements HttpApplication {
     sendProblem(exchange.response, new Rejection(404, problem));
     return undefined;
   }
+}
+
+function targetOf(request: IncomingMessage, path: string): Target {
+  if (isConsoleUrl(path)) return { route: path.startsWith('/console/') ? '/console/{path}' : path };
+  return path.startsWith(connectPrefix) ? connectTarget(request, path) : keysTarget(request, path);
 }
 
 /** Replaces the transport while the node starts, and rejects every call with the reason for the wait. */

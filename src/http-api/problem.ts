@@ -9,6 +9,7 @@ import { RpcError } from '../grpc-server/rpc-error.ts';
 import { type ReportIncident, reasonText } from '../grpc-server/status.ts';
 import { codeText } from '../grpc-server/status-code.ts';
 import { notAppliedDetail } from '../grpc-server/transports/in-process.ts';
+import { traceError } from './request-span.ts';
 
 export interface ProblemDocument {
   readonly type: string;
@@ -24,7 +25,7 @@ export interface ProblemDocument {
   readonly safeToRetry: boolean;
   readonly retryAfterMs: number | undefined;
   readonly field: string | undefined;
-  /** The region that has too few replicas for the level. */
+  /** The region that has too few replicas for the consistency level. */
   readonly region: string | undefined;
 }
 
@@ -58,7 +59,7 @@ function httpStatusOf(error: RpcError): number {
   const { code, detail } = error;
   if (code !== status.ABORTED && detail?.reason === ErrorReason.ERROR_REASON_DISK_FULL) return 507;
   if (code !== status.ABORTED && detail?.reason === ErrorReason.ERROR_REASON_TOO_LARGE) {
-    // The error for a full bucket names no field.
+    // An error without a field means that the bucket has reached its storage quota.
     if (detail.field === '') return 507;
     return detail.field === 'metadata' ? 431 : 413;
   }
@@ -67,7 +68,7 @@ function httpStatusOf(error: RpcError): number {
 
 const invalid = [status.INVALID_ARGUMENT, ErrorReason.ERROR_REASON_INVALID_REQUEST] as const;
 const tooLarge = [status.RESOURCE_EXHAUSTED, ErrorReason.ERROR_REASON_TOO_LARGE] as const;
-type RejectionStatus = 400 | 401 | 403 | 404 | 405 | 408 | 412 | 413 | 415 | 429 | 431 | 501 | 503;
+type RejectionStatus = 400 | 401 | 403 | 404 | 405 | 408 | 412 | 413 | 415 | 417 | 429 | 431 | 501 | 503;
 const causeByStatus: Readonly<Record<RejectionStatus, readonly [status, ErrorReason]>> = {
   400: invalid,
   401: [status.UNAUTHENTICATED, ErrorReason.ERROR_REASON_UNSPECIFIED],
@@ -78,6 +79,7 @@ const causeByStatus: Readonly<Record<RejectionStatus, readonly [status, ErrorRea
   412: [status.FAILED_PRECONDITION, ErrorReason.ERROR_REASON_CONFLICT],
   413: tooLarge,
   415: invalid,
+  417: invalid,
   429: [status.RESOURCE_EXHAUSTED, ErrorReason.ERROR_REASON_NODE_OVERLOADED],
   431: tooLarge,
   501: [status.UNIMPLEMENTED, ErrorReason.ERROR_REASON_UNSPECIFIED],
@@ -148,13 +150,18 @@ export function problemOf(
 
 /** Responds with a problem document. If the response has already started, closes the connection instead. */
 export function sendProblem(response: ServerResponse, error: RpcError, httpStatus?: number): void {
+  traceError(response, error);
   if (response.headersSent) {
     response.destroy();
     return;
   }
-  const problem = problemOf(error, response.req.method, httpStatus);
-  // A browser asks for HTML when a person opens the URL, and a sentence is easier to read than a JSON document.
-  const isPerson = response.req.headers.accept?.startsWith('text/html') === true;
+  const { method, url = '', headers } = response.req;
+  const problem = problemOf(error, method, httpStatus);
+  // A person who opens a page gets a sentence. The API ignores Accept, because some HTTP libraries ask for HTML by default.
+  const isPerson =
+    method === 'GET' &&
+    !/^\/(?:v1\/|kindred\.)/.test(url) &&
+    headers.accept?.startsWith('text/html') === true;
   const body = `${isPerson ? problem.document.detail : JSON.stringify(problem.document)}\n`;
   response.writeHead(problem.status, {
     ...problem.headers,

@@ -99,6 +99,7 @@ export async function startHttp(
       ...api?.serverOptions,
     },
     (request, response) => {
+      toOriginForm(request);
       const { socket } = request;
       const isApi = api !== undefined && !monitoringPath.test(request.url ?? '');
       const stranger = strangers.get(socket) ?? gate?.plainTextRejection?.(socket, isApi ? 'api' : 'metrics');
@@ -136,6 +137,17 @@ export async function startHttp(
         for (const socket of open) socket.destroy();
       }),
   };
+}
+
+/**
+ * Rewrites a request whose target is an absolute URL. The URL's host replaces the Host header (RFC 9112, section 3.2.2). A URL parser
+ * would resolve dot segments, and so change the key in the path.
+ */
+export function toOriginForm(request: IncomingMessage): void {
+  const match = /^https?:\/\/([^/?]*)\/?(.*)$/i.exec(request.url ?? '');
+  if (match === null) return;
+  request.headers.host = match[1];
+  request.url = `/${match[2]}`;
 }
 
 /** Creates a listener that passes each connection to `server` once `gate` has checked it. */

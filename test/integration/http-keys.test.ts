@@ -216,6 +216,27 @@ describe('conditions', () => {
     expect(await status('DELETE', { 'If-Match': '*' })).toBe(204);
   });
 
+  test.each(['PUT', 'DELETE'])(
+    '%s accepts a list of ETags, in which weak ones never match',
+    async (method) => {
+      const target = `strict/list-${method}`;
+      const write = (tags: string, id = randomUUID()): Promise<Response> =>
+        send(method, target, undefined, { 'If-Match': tags, 'Idempotency-Key': id });
+      const others = '"0", "a,b",, "8000000000000000"';
+      expect((await write(others)).status).toBe(412);
+      const etag = header(await send('PUT', target, 'ann'), 'etag');
+      expect(await problemOf(write(`W/${etag}`))).toMatchObject({
+        status: 412,
+        detail: expect.stringContaining('weak'),
+      });
+      const [list, id] = [`${others}, ${etag}`, randomUUID()];
+      expect((await write(list, id)).status).toBe(204);
+      expect((await write(list)).status).toBe(412);
+      // The condition is now false, but a retry must still report that the write was applied.
+      expect((await write(list, id)).status).toBe(204);
+    },
+  );
+
   test.each([
     ['PUT', 'default', /^If-Match.*linearizable/],
     ['DELETE', 'latest', /^If-Match.*linearizable/],
@@ -381,9 +402,10 @@ describe('invalid requests', () => {
   test.each([
     ['Kindred-Context', '', 400],
     ['Kindred-Metadata', 'a=%FF', 400],
-    ['If-Match', '"1", "2"', 400],
+    ['If-Match', '17', 400],
     ['Content-Range', 'bytes 0-0/2', 400],
-    ['Content-Encoding', 'gzip', 415],
+    ['Content-Encoding', 'gzip', 400],
+    ['Content-Encoding', 'br', 415],
   ])('a PUT with %s: %s writes nothing', async (name, value, status) => {
     const problem = await problemOf(send('PUT', 'strict/unwritten', 'x', { [name]: value }));
     expect(problem).toMatchObject({ status, outcome: 'not_applied' });

@@ -3,6 +3,7 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { gzipSync } from 'node:zlib';
+import { encodeEnvelope } from '@connectrpc/connect/protocol';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import {
@@ -177,17 +178,12 @@ describe('requests', () => {
   });
 
   test.for([
+    ['in an unknown encoding', { 'content-encoding': 'br' }, '{}', '"code":"unimplemented"'],
     [
-      'compressed',
-      { 'content-encoding': 'gzip' },
-      gzipSync(Buffer.alloc(16 * mib)),
-      'send the request uncompressed',
-    ],
-    [
-      'a compressed envelope',
+      'a compressed envelope without an encoding',
       { 'content-type': 'application/grpc-web' },
       Buffer.of(1, 0, 0, 0, 0),
-      'uncompressed',
+      'grpc-encoding',
     ],
     ['deeply nested', {}, '['.repeat(mib), 'more than 100 levels deep'],
     ['very wide', {}, `{"changes":[${'{},'.repeat(200_000)}{}]}`, 'more than 200,000 values'],
@@ -229,6 +225,72 @@ describe('requests', () => {
     expect(slow.received).toMatch(/^HTTP\/1.1 408/);
     await call(port, 'KeyValueService/Put', { key: keyOf('lasting'), value: { data: btoa('later') } });
     await expect.poll(() => watch.received).toContain(btoa('later'));
+  });
+});
+
+describe('HTTP semantics', () => {
+  const path = '/v1/buckets/default/keys/semantics';
+  const gzip = { 'content-encoding': 'gzip' };
+  const put = (rest: string): RawConnection =>
+    new RawConnection(port, `PUT ${path} HTTP/1.1\r\nHost: localhost\r\n${rest}`);
+
+  test('a gzip body is decompressed, and a truncated one is rejected', async () => {
+    const text = 'hello'.repeat(50_000);
+    const options = { method: 'PUT', headers: gzip, body: gzipSync(text) };
+    await send(port, path, options);
+    expect((await send(port, path)).text).toBe(text);
+    expect(await send(port, path, { ...options, body: options.body.subarray(0, -1) })).toMatchObject({
+      status: 400,
+    });
+  });
+
+  test('the size limit applies after decompression', async () => {
+    const options = { headers: gzip, body: Buffer.concat(Array(1024).fill(gzipSync(Buffer.alloc(mib)))) };
+    const rejected = { status: 413, text: expect.stringMatching(/exceeds the limit.*not_applied/i) };
+    expect(await send(port, path, { method: 'PUT', ...options })).toMatchObject(rejected);
+    expect(await call(port, 'KeyValueService/Put', {}, options)).toMatchObject(rejected);
+  });
+
+  test.for<Record<string, string>>([
+    { 'content-type': 'application/connect+json', 'connect-content-encoding': 'gzip' },
+    { 'content-type': 'application/grpc-web+json', 'grpc-encoding': 'gzip' },
+  ])('an envelope is decompressed up to the limit with %o', async (headers) => {
+    const batchGet = async (length: number): Promise<string> => {
+      const body = encodeEnvelope(1, gzipSync(JSON.stringify({ keys: [keyOf('k')] }).padEnd(length)));
+      return (await call(port, 'KeyValueService/BatchGet', {}, { headers, body })).text;
+    };
+    expect(await batchGet(0)).toContain('STATE_ABSENT');
+    expect(await batchGet(8 * mib)).toContain('exceeds');
+  });
+
+  test('a client that expects 100 Continue is asked for its body', async () => {
+    const connection = put('Expect: 100-continue\r\nContent-Length: 1\r\n\r\n');
+    await expect.poll(() => connection.received).toBe('HTTP/1.1 100 Continue\r\n\r\n');
+    connection.socket.write('x');
+    await expect.poll(() => connection.received).toContain('204 No Content');
+  });
+
+  test.for([
+    ['Expect: 100-continue\r\nContent-Length: 9000000\r\n\r\n', 413],
+    ['Expect: other\r\n\r\n', 417],
+    ['Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n', 501],
+    ['Transfer-Encoding: gzip\r\n\r\n', 400],
+    ['Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\nno size\r\n', 400],
+    ['Content-Length: many\r\n\r\n', 400],
+    ['Host: localhost\r\n\r\n', 400],
+    ['Accept: text/html, */*\r\nIf-Match: *\r\n\r\n', 400],
+  ] as const)('a put with %j gets %i and an outcome', async ([rest, status]) => {
+    const connection = put(`Connection: close\r\n${rest}`);
+    await Promise.race([once(connection.socket, 'data'), connection.closed]);
+    expect(connection.received).toMatch(new RegExp(`^HTTP/1.1 ${status} .*"outcome":"not_applied"`, 's'));
+  });
+
+  test('an absolute URL replaces the Host header, and its path is not normalized', async () => {
+    const options = { method: 'PUT', headers: { host: 'other.test' }, body: 'x' };
+    await send(port, `HTTP://localhost${path}/../a?level=one`, options);
+    expect(await send(port, `${path}%2F..%2Fa`)).toMatchObject({ text: 'x' });
+    expect(await send(port, `http://other.test${path}`)).toMatchObject({ status: 403 });
+    expect(await send(port, 'http://localhost/healthz')).toMatchObject({ status: 200 });
   });
 });
 

@@ -12,7 +12,7 @@ import { Client } from '../../clients/typescript/src/index.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 import { Conversation } from '../support/docs/conversation.ts';
-import { call, headOf, keyOf, RawConnection } from '../support/http/http-client.ts';
+import { call, headOf, keyOf, RawConnection, send } from '../support/http/http-client.ts';
 
 const page = readFileSync(new URL('../../docs/operating/proxies.md', import.meta.url), 'utf8');
 
@@ -114,6 +114,28 @@ test('a large put from the console and a watch pass through nginx over HTTP', as
   expect(await call(port, 'KeyValueService/Get', { key }, { headers: { host: 'other.test' } })).toMatchObject(
     { status: 403 },
   );
+});
+
+test('the API and its OpenAPI document work under a path prefix', async (context) => {
+  const port = await startProxy(proxies[0] as Proxy, '### Use a path prefix', context);
+  const documentPath = '/kindred/v1/openapi.json';
+  await expect.poll(() => send(port, documentPath)).toMatchObject({ status: 200 });
+  const { servers } = (await send(port, documentPath)).json;
+  expect(new URL(servers[0].url, `http://localhost${documentPath}`).pathname).toBe('/kindred/');
+
+  const headers = {
+    host: 'db.example.com',
+    origin: 'https://db.example.com',
+    'content-type': 'application/json',
+  };
+  const path = '/kindred/v1/buckets/default/keys/a//b%2F..%2F%3F%FF?level=all';
+  expect(await send(port, path, { method: 'PUT', headers, body: '17' })).toMatchObject({ status: 204 });
+  const body = JSON.stringify({ key: keyOf('a//b/../?\xff') });
+  const read = await send(port, '/kindred/kindred.v1.KeyValueService/Get', { method: 'POST', headers, body });
+  expect(read.json.versions).toMatchObject([{ value: { data: btoa('17') } }]);
+  expect(await send(port, path, { headers: { origin: 'https://other.test' } })).toMatchObject({
+    status: 403,
+  });
 });
 
 test.for(proxies)('puts, a watch and a 3 MB pipeline pass through $name', async (proxy, context) => {

@@ -5,6 +5,7 @@ import { Metadata } from 'nice-grpc';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { Client } from '../../clients/typescript/src/index.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
+import { send } from '../support/http/http-client.ts';
 import { awaitFinalMap } from '../support/tracing/final-map.ts';
 import {
   type JsonReceiver,
@@ -193,7 +194,50 @@ test('an HTTP request continues the trace', async () => {
   });
   expect(response.ok, await response.text()).toBe(true);
   await treeOf(parent).toMatch(/^n1 KeyValueService\/Put\n {2}n1 Put default\n(.*\n)* +n3 replica\/write/);
-  await attributesOf(parent, 'kindred.v1.KeyValueService/Put').toMatchObject({ 'rpc.system.name': 'http' });
+  await attributesOf(parent, 'kindred.v1.KeyValueService/Put').toMatchObject({
+    'rpc.system.name': 'http',
+    'rpc.response.status_code': 'OK',
+    'http.request.method': 'PUT',
+    'http.route': '/v1/buckets/{bucket}/keys/{key}',
+    'http.response.status_code': 204,
+    'url.scheme': 'http',
+    'server.port': n1.ports.http,
+  });
+});
+
+const keyPath = '/v1/buckets/default/keys/secret';
+const notApplied = { 'kindred.write.outcome': 'not_applied' };
+
+test.for([
+  ['PUT', `${keyPath}?secret`, {}, 'KeyValueService/Put', notApplied],
+  ['PUT', keyPath, { host: 'other.test' }, 'KeyValueService/Put', notApplied],
+  ['GET', '/secret', {}, 'GET', { 'url.path': '/REDACTED' }],
+  [
+    'POST',
+    '/kindred.v1.KeyValueService/Put',
+    { 'content-type': 'application/json', 'content-encoding': 'br' },
+    'KeyValueService/Put (UNIMPLEMENTED)',
+    { 'rpc.system': 'connect_rpc', 'rpc.connect_rpc.error_code': 'unimplemented' },
+  ],
+] as const)('a rejected %s %s with %o has one span', async ([method, path, headers, line, attributes]) => {
+  const parent = newParent();
+  const { status } = await send(n1.ports.http, path, {
+    method,
+    headers: { ...headers, traceparent: parent.traceparent },
+  });
+  await treeOf(parent).toBe(`n1 ${line}\n`);
+  expect(spans.of(parent)[0]?.attributes).toMatchObject({
+    ...attributes,
+    'http.response.status_code': status,
+  });
+});
+
+test('a gRPC request that is too large to read has a span', async () => {
+  for (const node of [n1, n2]) {
+    const parent = newParent();
+    await expect(rawPut(node, 'k'.repeat(6e6), parent.traceparent)).rejects.toThrow('RESOURCE_EXHAUSTED');
+    await attributesOf(parent, 'kindred.v1.KeyValueService/Put').toMatchObject(notApplied);
+  }
 });
 
 test('a repair that runs after the response belongs to the trace of its read', async () => {

@@ -3,6 +3,7 @@
 import type { ServerResponse } from 'node:http';
 import type { RpcError } from '../../grpc-server/rpc-error.ts';
 import { problemOf } from '../problem.ts';
+import { traceError } from '../request-span.ts';
 import { dataHeaders } from './responses.ts';
 
 export const eventStreamType = 'text/event-stream';
@@ -35,6 +36,7 @@ export function endEvents(response: ServerResponse, error: RpcError): boolean {
     if (headers.accept?.includes(eventStreamType) !== true || (status !== 429 && status < 500)) return false;
     startEvents(response);
   }
+  traceError(response, error);
   const delayMs = document.retryAfterMs ?? 0;
   response.end(`${delayMs > reconnectMs ? `retry: ${delayMs}\n` : ''}${eventLines('problem', document)}\n`);
   return true;

@@ -5,6 +5,7 @@ import { type GetResponse, GetResponse_State, KeyValueServiceDefinition } from '
 import { ConflictMode, type ConsistencyLevel } from '../../gen/kindred/v1/types.ts';
 import type { Exchange } from '../exchange.ts';
 import { unaryRpc } from '../rpc.ts';
+import { matches } from './conditions.ts';
 import { crdtJson, stateJson, stateSchema, timeText } from './key-json.ts';
 import {
   choice,
@@ -17,7 +18,7 @@ import {
   strengthQuery,
   token,
 } from './parameters.ts';
-import { described, keyHeaders, problem, sendJson, stateError } from './responses.ts';
+import { binarySchema, described, keyHeaders, problem, sendJson, stateError } from './responses.ts';
 import { type Route, route } from './route.ts';
 import { addValueHeaders } from './stored-headers.ts';
 
@@ -82,7 +83,7 @@ export const getKey: Route = route(
           'Kindred-Expires',
           'Kindred-Kind',
         ],
-        { '*/*': undefined },
+        { '*/*': undefined, 'application/octet-stream': binarySchema },
       ),
       300: described('The key has siblings.', ['Kindred-Context'], { 'application/json': stateSchema }),
       304: described('The key matches `If-None-Match`.', ['Kindred-Context', 'ETag']),
@@ -112,7 +113,7 @@ export const getKey: Route = route(
     if (ifMatch !== undefined && !matches(ifMatch, revision))
       throw stateError(
         412,
-        "the key doesn't match If-Match. Only keys in linearizable buckets have an ETag",
+        "the key doesn't match If-Match. Only keys in linearizable buckets have an ETag, and a weak ETag never matches",
         context,
       );
     if (ifNoneMatch !== undefined && matches(ifNoneMatch.replaceAll('W/', ''), revision))
@@ -120,12 +121,6 @@ export const getKey: Route = route(
     else sendFound(exchange, found, query.format === 'json');
   },
 );
-
-function matches(tags: string, revision: number | undefined): boolean {
-  return (
-    tags === '*' || (revision !== undefined && tags.split(',').some((tag) => tag.trim() === `"${revision}"`))
-  );
-}
 
 function sendFound({ response }: Exchange, found: GetResponse, isJson: boolean): void {
   const headers = keyHeaders(found.context, found.revision);

@@ -1,8 +1,10 @@
 /** The plain routes for keys, and their OpenAPI document. The routes only translate: the RPCs make every decision. */
 
+import type { IncomingMessage } from 'node:http';
 import { PatternRouter } from 'hono/router/pattern-router';
 import type { Exchange } from '../exchange.ts';
 import { Rejection, sendProblem } from '../problem.ts';
+import type { Target } from '../request-span.ts';
 import { endEvents } from './event-stream.ts';
 import { getKey } from './get-key.ts';
 import { listKeys } from './list-keys.ts';
@@ -38,9 +40,20 @@ add('GET', '/v1/openapi.json', {
   },
 });
 
-const router = new PatternRouter<Resource>();
-for (const [path, resource] of resources)
-  router.add('ALL', path.replace('{bucket}', ':bucket').replace('{key}', ':key{.*}'), resource);
+/** Maps a path to its template, which is a key of `resources`. */
+const router = new PatternRouter<string>();
+for (const path of resources.keys())
+  router.add('ALL', path.replace('{bucket}', ':bucket').replace('{key}', ':key{.*}'), path);
+
+function matchOf(path: string): [template: string, params: Record<string, string>] | undefined {
+  return router.match('ALL', path)[0][0] as [string, Record<string, string>] | undefined;
+}
+
+export function keysTarget({ method = '' }: IncomingMessage, path: string): Target {
+  const [route] = matchOf(path) ?? [];
+  if (route === undefined) return {};
+  return { route, rpc: resources.get(route)?.get(method)?.rpc.slice(1) || undefined };
+}
 
 /** Serves a request whose URL starts with `/v1/`. Never rejects. */
 export async function serveKeys(exchange: Exchange): Promise<void> {
@@ -49,13 +62,14 @@ export async function serveKeys(exchange: Exchange): Promise<void> {
   let handler: Handler | undefined;
   try {
     const split = url.includes('?') ? url.indexOf('?') : url.length;
-    const [match] = router.match(method, url.slice(0, split))[0] as [Resource, Record<string, string>][];
+    const match = matchOf(url.slice(0, split));
     if (match === undefined)
       throw new Rejection(
         404,
         'not found. Keys are under /v1/buckets/{bucket}/keys/, and /v1/openapi.json lists all routes',
       );
-    const [resource, params] = match;
+    const [template, params] = match;
+    const resource = resources.get(template) as Resource;
     handler = resource.get(method);
     if (handler === undefined) {
       const allowed = [...resource.keys()].join(', ');
@@ -68,7 +82,7 @@ export async function serveKeys(exchange: Exchange): Promise<void> {
     await handler.serve(exchange, params, url.slice(split + 1));
   } catch (thrown) {
     const error = httpErrorOf(thrown, exchange);
-    // The RPC has counted every call that reached it, including one that found the key absent or its condition false.
+    // Count only the requests that never reached the RPC. A 404 or 412 follows a call that the metrics already include.
     if (
       handler !== undefined &&
       error instanceof Rejection &&

@@ -22,7 +22,8 @@ export function openApiDocument(routes: readonly Route[]): object {
       description:
         'Reads, writes, lists and watches keys. Unknown and repeated query parameters are rejected.',
     },
-    servers: [{ url: '/' }],
+    // The URL is relative to /v1/openapi.json, so it includes any path prefix that a proxy adds.
+    servers: [{ url: '..' }],
     // A token is required only if the cluster enforces access control.
     security: [{}, { accessToken: [] }],
   });

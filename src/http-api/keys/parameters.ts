@@ -82,7 +82,7 @@ export function ttl(description: string) {
       let totalMs = 0;
       for (const [, amount, unit] of text.matchAll(/([\d.]+)([a-z]+)/g))
         totalMs += Number(amount) * unitMs[unit as keyof typeof unitMs];
-      // A larger number can't be encoded. The operation rejects this one too, and states the limit.
+      // Clamp the TTL so that it can be encoded. The operation then rejects it with a message that states the limit.
       return durationOfMs(Math.min(Math.round(totalMs), Number.MAX_SAFE_INTEGER));
     })
     .optional()

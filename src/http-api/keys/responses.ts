@@ -131,6 +131,8 @@ const headerDescriptions = {
   'Retry-After': 'How many seconds to wait before retrying.',
 } as const;
 
+export const binarySchema = z.string().openapi({ format: 'binary' });
+
 /** Describes a response. `content` maps each media type to its schema. */
 export function described(
   description: string,

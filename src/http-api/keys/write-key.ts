@@ -2,16 +2,12 @@
 
 import { z } from '@hono/zod-openapi';
 import { invalid } from '../../core/coordinator/failure.ts';
-import {
-  type Condition,
-  type DeleteResponse,
-  KeyValueServiceDefinition,
-  type PutRequest,
-} from '../../gen/kindred/v1/kv.ts';
+import { type DeleteResponse, KeyValueServiceDefinition, type PutRequest } from '../../gen/kindred/v1/kv.ts';
 import { BlindWrite } from '../../gen/kindred/v1/types.ts';
 import { boundedJsonText } from '../bounded-json.ts';
 import type { Exchange } from '../exchange.ts';
 import { unaryRpc } from '../rpc.ts';
+import { conditionHeaders, conditionOf, falseCondition } from './conditions.ts';
 import { changesOf, changesSchema } from './crdt-changes.ts';
 import { crdtJson, crdtSchema } from './key-json.ts';
 import {
@@ -27,7 +23,7 @@ import {
   writeOptionsOf,
   writeQuery,
 } from './parameters.ts';
-import { described, keyHeaders, problem, sendJson, stateError } from './responses.ts';
+import { binarySchema, described, keyHeaders, problem, sendJson } from './responses.ts';
 import { type Parsed, type Route, route } from './route.ts';
 import { contentTypeOf, metadataOf } from './stored-headers.ts';
 
@@ -42,27 +38,13 @@ const blind = choice(
   "What a write without a context does to an existing value. Default: the bucket's setting.",
 );
 
-const conditionalHeaders = {
-  ...writeHeaders,
-  'If-Match': z
-    .string()
-    .regex(/^(?:\*|"[0-8]?[0-9]{1,15}")$/, 'must be * or one ETag with its quotation marks, such as "17"')
-    .optional()
-    .openapi({
-      description:
-        'Writes only if the key has this ETag, or any value for `*`. Requires a linearizable bucket.',
-    }),
-  'If-None-Match': z
-    .enum(['*'])
-    .optional()
-    .openapi({ description: 'Writes only if the key has no value. Requires a linearizable bucket.' }),
-};
+const conditionalHeaders = { ...writeHeaders, ...conditionHeaders };
 
 const conflict = problem('The state of the key prevents the write. See `reason`.', 'Kindred-Context');
 const conditionFailed = problem('The condition is false, so nothing was written.', 'Kindred-Context');
 const bodyProblems = {
   408: problem('The body did not arrive in time.'),
-  415: problem('The body has a `Content-Encoding`.'),
+  415: problem('The body has a `Content-Encoding` other than gzip.'),
 };
 
 export const putKey: Route = route(
@@ -93,7 +75,8 @@ export const putKey: Route = route(
     body: {
       description:
         "The value. Its content type is stored too, unless it is curl's default, `application/x-www-form-urlencoded`.",
-      content: { '*/*': { schema: { type: 'string', format: 'binary' } } },
+      // Some generators skip an operation whose only media type is a wildcard.
+      content: { '*/*': { schema: binarySchema }, 'application/octet-stream': { schema: binarySchema } },
     },
     responses: {
       204: described('The value was stored.', ['Kindred-Context', 'Kindred-Versions', 'ETag']),
@@ -108,14 +91,15 @@ export const putKey: Route = route(
     const request = {
       key: keyOf(params, query),
       causality: causalityOf(query.blind, headers),
-      condition: conditionOf(headers),
       expiry: expiryOf(query.ttl, query['keep-ttl']),
       options: writeOptionsOf(query, headers),
     };
     const contentType = contentTypeOf(query['content-type'], sentType);
     const metadata = metadataOf(headers['Kindred-Metadata']);
+    const condition = conditionOf(exchange, request.key, headers);
     const written = await put(exchange, {
       ...request,
+      condition: condition && (await condition),
       value: { data: await exchange.body(), contentType, metadata },
     });
     sendWritten(exchange, written, written.revision);
@@ -139,10 +123,11 @@ export const deleteKey: Route = route(
     },
   },
   async (exchange, params, query, headers) => {
+    const key = keyOf(params, query);
     const written = await remove(exchange, {
-      key: keyOf(params, query),
+      key,
       causality: causalityOf(query.blind, headers),
-      condition: conditionOf(headers),
+      condition: await conditionOf(exchange, key, headers),
       options: writeOptionsOf(query, headers),
     });
     sendWritten(exchange, written, undefined);
@@ -212,20 +197,6 @@ function causalityOf(
   return { $case: 'context', value: context };
 }
 
-function conditionOf({
-  'If-Match': tag,
-  'If-None-Match': none,
-}: Parsed<typeof conditionalHeaders>): Condition | undefined {
-  if (tag === undefined) return none === undefined ? undefined : { test: { $case: 'absent', value: true } };
-  if (none !== undefined) throw exclusive('If-Match', 'If-None-Match');
-  return {
-    test:
-      tag === '*'
-        ? { $case: 'present', value: true }
-        : { $case: 'revision', value: Number(tag.slice(1, -1)) },
-  };
-}
-
 function expiryOf(
   after: z.output<ReturnType<typeof ttl>>,
   isKept: boolean | undefined,
@@ -236,10 +207,12 @@ function expiryOf(
 }
 
 function sendWritten(
-  { response }: Exchange,
+  exchange: Exchange,
   { applied, context, versionsHeld }: Omit<DeleteResponse, 'dot'>,
   revision: number | undefined,
 ): void {
-  if (applied === false) throw stateError(412, 'the condition is false, so nothing was written', context);
-  response.writeHead(204, { ...keyHeaders(context, revision), 'Kindred-Versions': versionsHeld }).end();
+  if (applied === false) throw falseCondition(exchange, context);
+  exchange.response
+    .writeHead(204, { ...keyHeaders(context, revision), 'Kindred-Versions': versionsHeld })
+    .end();
 }

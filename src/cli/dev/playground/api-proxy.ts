@@ -35,6 +35,7 @@ const unforwarded = [
   'connection',
   'keep-alive',
   'upgrade',
+  'expect',
   'sec-fetch-site',
   nodeHeader,
   sessionHeader,

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { ConnectionSlots } from '../../../env/connection-slots.ts';
 import { descriptorLimit } from '../../../env/descriptor-limit.ts';
 import { systemEnv } from '../../../env/system-env.ts';
+import { toOriginForm } from '../../../observe/http.ts';
 import { HOST } from '../node-flags.ts';
 import { consolePortOf } from '../port-plan.ts';
 import { BrowserSessions } from './browser-sessions.ts';
@@ -35,6 +36,7 @@ export async function startConsoleServer(
     );
   let routes: Promise<Routes> | undefined;
   server.on('request', (request: IncomingMessage, response: ServerResponse) => {
+    toOriginForm(request);
     routes ??= import('./console-routes.ts').then(({ consoleRoutes }) => consoleRoutes(parts, sessions));
     routes
       .then((serve) => serve(request, response))
