@@ -74,7 +74,7 @@ export class ClusterLayout implements Layout {
   #members: readonly MemberConfig[] = [];
   #others: readonly MemberConfig[] = [];
   #owners = new Map<OwnerClass, Owners>();
-  /** The last replicas of the classes that no bucket uses any longer. Only a cluster with regions has such classes. */
+  /** The final replicas of each owner class that is no longer in use. Only a cluster with regions has such classes. */
   readonly #retired = new Map<OwnerClass, Owners>();
   /** Caches the result of `changedPartitions`, because scanning all partitions delays client requests. */
   readonly #changed = new Map<OwnerClass, readonly ChangedPartition[]>();
@@ -152,7 +152,10 @@ export class ClusterLayout implements Layout {
     return this.#region;
   }
 
-  /** Returns `undefined` if there are no regions or another node isn't a member. This node keeps its region after it is removed. */
+  /**
+   * Returns a member's region, or `undefined` if the cluster has no regions. Returns `undefined` for a former member too, except
+   * that this node remembers its own region.
+   */
   readonly regionOf = (node: string): string | undefined =>
     node === this.self.id ? this.#region : this.#byId.get(node)?.region;
 

@@ -22,7 +22,7 @@ export interface Slot {
   /** Lets the connection keep its slot. This is permanent, because a proxy sends the calls of many callers on one connection. */
   authenticate(): void;
   onAuthenticated?: () => void;
-  /** Asks the caller to disconnect, so that a first write that is already in transit doesn't get an unknown outcome. */
+  /** Asks the caller to disconnect. Closing the socket instead would leave a write in transit with an unknown outcome. */
   shutdown?: () => void;
 }
 

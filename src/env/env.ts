@@ -13,7 +13,10 @@ export interface Clock {
    * `monotonicMs` for durations.
    */
   wallMicros(): number;
-  /** Returns the time that tests have skipped, which counts toward the age of stored data. Only `kindred test-server` has it. */
+  /**
+   * Returns the time that tests have skipped. That time counts toward the age of stored data. Only `kindred test-server` skips
+   * time.
+   */
   skippedMs?(): number;
 }
 

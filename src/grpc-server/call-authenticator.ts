@@ -1,6 +1,7 @@
 /**
  * Authenticates each call from its headers, before its request is read. A caller without valid credentials may use only the methods
- * that need no permission, such as health checks, with a small request and within a small share of the node's memory.
+ * that need no permission, such as health checks. Its requests must be small, and all such calls share a small part of the node's
+ * memory.
  */
 
 import type { Socket } from 'node:net';
@@ -22,7 +23,10 @@ export interface UnreadCall extends CallHeaders {
   readonly isCompressed: boolean;
   readonly stream: { readonly closed: boolean; close(code: number): void };
   serve(meter?: CallMeter): void;
-  /** Reads the request instead of serving it. Reports undefined if it is incomplete or exceeds the initial flow control window. */
+  /**
+   * Reads the request without serving the call. `done` receives undefined if the request is incomplete or exceeds the initial flow
+   * control window.
+   */
   peek(done: (request: Buffer | undefined) => void): void;
   fail(status: StatusObject): void;
 }
@@ -37,7 +41,7 @@ export interface CallMeter {
 export const unauthenticatedRequestBytesMax: number = 16 * 1024;
 /** Calls are charged in whole units, so that all small calls are equal and the oldest one is evicted first. */
 const unitBytes = 8 * 1024;
-/** The unread responses that a reflection stream can hold. */
+/** The size of the unread responses that a reflection stream can hold. */
 const duplexBytes = 1024 * 1024;
 /** The limit on calls that wait for a JWT to be verified. Each one can buffer its initial flow control window. */
 const waitingMax = 1_024;
@@ -47,7 +51,7 @@ type Parts = Pick<HandlerParts, 'access' | 'failures' | 'admission' | 'rules' | 
 export class CallAuthenticator {
   readonly #parts: Parts;
   readonly #routes: ReadonlyMap<string, Route>;
-  /** Each holder is the function that evicts its call. */
+  /** The memory of unauthenticated calls. Each call is represented by the function that evicts it. */
   readonly #memory: MemoryShare<() => void>;
   /** The calls that wait for a JWT to be verified, oldest first. */
   readonly #waiting = new Map<UnreadCall, Promise<void>>();
@@ -132,7 +136,7 @@ export class CallAuthenticator {
     else this.#reject(route, failure, call);
   }
 
-  /** Rejects a call at once, unless the retry advice depends on whether its request has an ID. */
+  /** Rejects a call. If the retry advice depends on whether the write has a request ID, this method reads the request first. */
   #reject(route: Route, failure: Failure, call: UnreadCall): void {
     let isRejected = false;
     const reject = (request?: Buffer): void => {

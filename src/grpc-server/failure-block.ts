@@ -29,7 +29,7 @@ export function failureBlock(status: StatusObject): Buffer {
   return block;
 }
 
-/** Like `failureBlock`, but for node:http2. */
+/** Returns the same fields as `failureBlock`, in the form that node:http2 takes. */
 export function failureHeaders({ code, details, metadata }: StatusObject): OutgoingHttpHeaders {
   return {
     ...responseHeaders,

@@ -1,4 +1,6 @@
-/** The transport-independent view of a call, implemented for the built-in HTTP/2 server, node:http2, grpc-js and the simulator. */
+/**
+ * The transport-independent view of a call. The built-in HTTP/2 server, grpc-js, the HTTP API and the simulator each provide one.
+ */
 
 import type { ServerHttp2Stream } from 'node:http2';
 import type { StatusObject, status } from '@grpc/grpc-js';

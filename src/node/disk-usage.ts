@@ -1,4 +1,4 @@
-/** A node's disk usage for health reports. Measuring the data lists its files, so the result is cached. */
+/** Measures a node's disk usage for health reports. A measurement lists every data file, so the result is cached. */
 
 import { sleep } from '../env/async.ts';
 import type { Env } from '../env/env.ts';
@@ -20,7 +20,7 @@ export class DiskUsage {
   readonly #deps: DiskUsageDependencies;
   readonly #space: DiskSpace | undefined;
   #dataBytes = 0;
-  /** When the next measurement is due. It is infinite while one is running. */
+  /** When the next measurement is due. The value is infinite while a measurement is running. */
   #dueMs = Number.NEGATIVE_INFINITY;
   #first: Promise<void> | undefined;
 

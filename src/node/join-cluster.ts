@@ -125,15 +125,13 @@ export async function joinCluster(
 
 interface Stored {
   readonly map?: ClusterMap | undefined;
-  /**
-   * Whether the node has ever served requests from this data directory. A node that has done so but has no stored map is a founding
-   * member.
-   */
+  /** True if the node has served requests from this data directory. If such a node has no stored map, it is a founding member. */
   readonly hasServed: boolean;
 }
 
 /**
- * Returns the configuration and map to start with if no other member is reachable, or `undefined` if the node must wait to join.
+ * Returns the configuration and map that the node can use without reaching a member. Returns `undefined` if the node must wait to
+ * join.
  */
 function knownCluster(config: Config, { map, hasServed }: Stored): JoinedCluster | undefined {
   if (map !== undefined) return { config: underMap(config, map), joined: map };

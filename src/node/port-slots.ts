@@ -1,4 +1,4 @@
-/** Fits the connection limits of a node's ports to its file descriptors, and reports the connections that they close. */
+/** Divides a node's file descriptors among its ports, and reports each connection that a port closes because of its limit. */
 
 import type { Config } from '../config/config.ts';
 import { type ConnectionPlan, planConnections, raiseDescriptorLimit } from '../config/descriptor-budget.ts';

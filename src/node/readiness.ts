@@ -16,8 +16,9 @@ export interface ReadinessDependencies {
 }
 
 /**
- * Returns the reason that the node isn't ready. It's ready if its disk works and it can reach a quorum of every key's replicas. With
- * regions, only the replicas in its own region count, because otherwise a cut would make the nodes on both sides unready.
+ * Returns the reason that the node isn't ready. A node is ready if its disk works and it can reach a quorum of every key's
+ * replicas. In a cluster with regions, only the replicas in the node's own region count. Otherwise, a network partition between
+ * regions would make the nodes on both sides unready.
  */
 export function unreadyReason({ store, layout, isUp }: ReadinessDependencies): string | undefined {
   if (store.failure !== undefined) return `${stoppedBecause(store.failure)}: ${store.failure.message}`;
@@ -39,8 +40,9 @@ export function unreadyReason({ store, layout, isUp }: ReadinessDependencies): s
 }
 
 /**
- * Chooses the replicas that stand for the cluster's data: those of the default bucket or, if this region has none, those of the
- * ordinary bucket with the most copies here. A region without any copies forwards every request, so it depends on all replicas.
+ * Chooses the replicas that the readiness check counts. The first choice is this region's replicas of the default bucket. The
+ * second choice is the non-linearizable bucket with the most copies in this region. If the region has no such copies, its nodes
+ * forward every request, so the replicas in all regions count.
  */
 function checkedReplicas({ region, buckets, defaultClass, placementFor }: ReadinessDependencies['layout']): {
   readonly placement: Placement;

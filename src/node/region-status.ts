@@ -6,7 +6,7 @@ import type { RegionStatus } from '../gen/kindred/v1/topology.ts';
 import { durationOfMs } from '../grpc-server/protobuf-time.ts';
 import type { NodeParts } from './wiring/wiring.ts';
 
-/** An alarm is raised when the lag exceeds this many anti-entropy intervals, but not below one minute. */
+/** The node raises an alarm when the lag exceeds this many anti-entropy intervals. The threshold is at least one minute. */
 const intervalsAlarming = 6;
 const lagMsAlarming = 60_000;
 
@@ -28,7 +28,7 @@ export function regionAlarms(parts: NodeParts, config: Config): readonly Alarm[]
   if (!config.antiEntropy.enabled) return [];
   const alarmingMs = Math.max(lagMsAlarming, intervalsAlarming * config.antiEntropy.intervalMs);
   return parts.regionLag.lags().flatMap(({ from, lagMs }): Alarm[] => {
-    // An unproven lag is normal for a moment after a restart or a membership change.
+    // The node can't measure its lag right after a restart or a membership change, so a briefly unknown lag is normal.
     const forMs = Number.isFinite(lagMs) ? lagMs : parts.proofs.unprovenMs;
     if (forMs <= alarmingMs) return [];
     const lag = Number.isFinite(lagMs) ? `up to ${Math.ceil(lagMs / 1_000)} seconds` : 'unknown';

@@ -110,8 +110,9 @@ export function securePorts(
 }
 
 /**
- * Creates the gate of the HTTP port. `/metrics` follows `tls.metrics`, and the API follows `tls.clients`, so that it is never easier
- * to reach than the client port. If only one of them requires TLS, the gate accepts plaintext and each request is checked.
+ * Creates the gate of the HTTP port. `/metrics` follows `tls.metrics`. The API follows `tls.clients`, so that the API is never
+ * easier to reach than the client port. If only one of the two settings requires TLS, the gate accepts plaintext connections, and
+ * the port checks each request.
  */
 function httpGate(
   { metrics, clients, clientCertificates }: Config['tls'],

@@ -45,9 +45,10 @@ export async function adoptStoredMap(
     map = joined;
   }
   if (map === undefined || map.number === 1) {
-    // Map 1 is never stored, so lock out earlier releases here. The configuration may have regions by mistake, so the node doesn't
-    // report this format to peers until one of them accepts the configuration. A node that waits for witnesses stores no data, and
-    // adopts the format once all of them have accepted it (membership/format-agreement.ts).
+    // Saving a map with regions locks out earlier releases. Map 1 is never saved, so lock them out here. The configuration may have
+    // regions by mistake, so the node reports this format only after a peer has accepted the configuration. If the layout has
+    // changed, the node stores no data until its witnesses accept the change. It adopts the format at that point instead
+    // (membership/format-agreement.ts).
     if (hasRegions(layout.map) && identity.layoutWitnesses.length === 0)
       identity.adoptLocalFormat(regionsFormat);
     return;
@@ -84,7 +85,7 @@ export function requireMember(map: ClusterMap, node: NodeId, path: string): void
   if (!membersOf(map).some(({ id }) => id === node)) throw removedNode(map, node, path);
 }
 
-/** Throws IdentityError if the configuration puts the node in another region than the map does. It may omit the region. */
+/** Throws IdentityError if the configuration and the map disagree on the node's region. The configuration may omit the region. */
 function requireRegion(map: ClusterMap, { id, region }: MapMember, path: string): void {
   const mapped = membersOf(map).find((member) => member.id === id)?.region;
   if (mapped === undefined || (region ?? mapped) === mapped) return;

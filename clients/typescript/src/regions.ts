@@ -94,8 +94,8 @@ export class Regions {
   }
 
   /**
-   * Returns where to retry a CRDT update that `origin` may have applied. Another region could count it twice, so the result is
-   * `wanted` only if that endpoint is known to be in the same region, or if the cluster has no regions.
+   * Returns where to retry a CRDT update that `origin` may have applied. A node in another region could count the update twice, so
+   * the retry must stay in the region of `origin`. In a cluster without regions, `wanted` is always safe.
    */
   async near(origin: Endpoint, wanted: Endpoint, signal: AbortSignal): Promise<Endpoint> {
     if (wanted === origin) return origin;
@@ -110,7 +110,7 @@ export class Regions {
   async #probeAll(policy: FailoverPolicy): Promise<void> {
     const endpoints = this.#endpoints;
     if (endpoints.isClosed) return;
-    // Without failover, only the regions matter, and a node's region never changes.
+    // A client without failover needs only each node's region. That never changes, so one successful probe is enough.
     const due = endpoints.listed.filter(
       ({ address }) => this.#options.failover?.length || !this.#regionOf.get(address),
     );

@@ -147,9 +147,9 @@ export class ClusterClient {
   }
 
   /**
-   * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. If all attempts fail
-   * and any of them may have been applied, the reported outcome is unknown. After such an attempt, the write skips the endpoints
-   * that `mayRetryAt` rejects.
+   * Like {@link read}, but for a write with a request ID. `isAgain` is true if another node was tried first. Once an attempt may
+   * have been applied, the write skips the endpoints that `mayRetryAt` rejects. If no later attempt succeeds, the outcome is
+   * unknown.
    */
   async write<Response>(
     ask: (node: Node, isAgain: boolean) => Promise<Response>,

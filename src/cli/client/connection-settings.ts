@@ -86,7 +86,7 @@ export async function connectionSettings(
   const chosenToken = token ?? cluster?.token;
   return {
     endpoints,
-    // The region variables belong to KINDRED_ENDPOINT, so that --endpoint can always reach a node of another region.
+    // The region variables apply only to KINDRED_ENDPOINT. This lets --endpoint reach a node in any region.
     regions: regionsOf(url, endpoint !== undefined && flags.endpoint.length === 0 ? environment : {}),
     tls,
     token: chosenToken === undefined ? undefined : tokenSource(chosenToken),

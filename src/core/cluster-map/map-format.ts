@@ -18,7 +18,7 @@ export function formatOfMap(
 ): number {
   if (hasRegions(map)) return regionsFormat;
   if (map.access !== undefined) return accessFormat;
-  // `voters` remains after the last linearizable bucket is deleted, and so may that bucket's promises.
+  // A map has `voters` if it ever had a linearizable bucket. The store may still hold that bucket's promises.
   if (map.voters !== undefined || hasLinearizableBuckets(map)) return linearizableFormat;
   const isCopied = [...ownerClasses(map).values()].some((ownerClass) => ownerClass > copiesMax);
   return isCopied || map.deleted !== undefined ? changedBucketsFormat : clusterMapFormat;

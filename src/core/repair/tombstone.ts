@@ -134,7 +134,7 @@ export interface TombstoneRules {
   /** The hybrid clock. */
   readonly nowMicros: number;
   readonly wallMicros: number;
-  /** The wall clock without its recent forward steps (steady-clock.ts). */
+  /** The wall-clock time, ignoring recent forward jumps (steady-clock.ts). */
   readonly steadyMicros: number;
   /** This store's running time. */
   readonly nowMs: number;
@@ -167,12 +167,10 @@ export function isDeletable(death: Death, times: TombstoneTimes, rules: Tombston
 }
 
 /**
- * Returns true if it is certain that no collected tombstone supersedes the record. Every collected tombstone was written by
- * `diedMicros`.
- *
- * Under last-write-wins, it's enough that all versions were written after that time. Under other policies, a fast clock could make
- * an old version look new, so each version's dot must also satisfy `isNeverCollected`. That callback returns true if a tombstone
- * that covers the dot is never collected.
+ * Returns true if it is certain that no collected tombstone supersedes the record. Every collected tombstone was written at or
+ * before `diedMicros`. Under last-write-wins, it's enough that all versions were written after that time. Under other policies, a
+ * fast clock could make an old version look new, so each version's dot must also satisfy `isNeverCollected`. That callback returns
+ * true if a tombstone that covers the dot is never collected.
  */
 export function outlivesCollected(
   { clock, versions, state }: VersionedRecord,
@@ -197,8 +195,9 @@ function hasPassed(
   rules: TombstoneRules,
 ): boolean {
   if (!isAged(death, rules) || !isBefore(times.arrivedAtMs, beforeMs)) return false;
-  // The wall clock may be wrong by years, so this store's running time must also show that the record has expired.
-  // `ttlMicros` may be too short to ensure that, so a recent forward step of the wall clock is ignored as well.
+  // The wall clock may be wrong by years, so this store's running time must also show that the record has expired. That check alone
+  // isn't enough, because `ttlMicros` may underestimate the TTL. The record must therefore also have expired on the steady clock,
+  // which ignores recent forward jumps.
   if (death.expiresAtMicros > rules.steadyMicros) return false;
   const livedMs = rules.nowMs - (times.arrivedAtMs as number);
   return livedMs >= death.ttlMicros / microsPerMs + rules.graceMs;

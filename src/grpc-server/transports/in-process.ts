@@ -21,7 +21,10 @@ import type {
 import type { Route } from '../routes.ts';
 import { RpcError } from '../rpc-error.ts';
 
-/** The request that a call is made for. The call's responses count toward admission control until the request is over. */
+/**
+ * The outer request that caused a call, such as an HTTP request. The call's responses count toward admission control until that
+ * request is over.
+ */
 export interface CallOrigin extends IncomingCall {
   readonly protocol: 'http';
   /** True once the response has been sent or the client has disconnected. */

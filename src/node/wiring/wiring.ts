@@ -78,13 +78,13 @@ export async function wireNode(
   const store = await openStore(foundation, config, overrides);
   await adoptStoredMap(foundation, store.identity, config, overrides.joined);
   const replica = await wireReplica(foundation, store, config, overrides);
-  // Created later, because it needs the peer links.
+  // The linearizable services are created later, because they need the peer links.
   let linearizable: LinearizableParts | undefined;
   const collectLinearizable = async (place: PlacedKey, isForgettable: boolean): Promise<void> =>
     await linearizable?.keyCollection.collect(place, isForgettable);
   const tombstones = wireTombstones(foundation, { ...replica, collectLinearizable }, config);
   const startedAtMicros = env.clock.wallMicros();
-  // Created after the peer links, which notify it of newer cluster maps.
+  // The reconfiguration services need the peer links, and the links notify them of newer cluster maps.
   let changing: ReconfigurationParts | undefined;
   const peers = wirePeers(foundation, replica, config, {
     startedAtMicros,

@@ -67,7 +67,10 @@ export async function recoverCluster(
   );
 }
 
-/** Returns a rejection if a plan declares regions lost, but the operator hasn't confirmed it or must recover the cluster first. */
+/**
+ * Checks a plan that declares regions lost. Returns a rejection if the operator hasn't confirmed the loss, or if the cluster must
+ * be recovered first.
+ */
 export function lostRegionsProblem(
   deps: RecoveryDependencies,
   { regionsLost = false, removeRegions = [], confirm }: ChangeSpec,
