@@ -38,16 +38,17 @@ export function recall(
   return recallRequest(state, mark, [own.show(mark.id), ...others], { round, ...options });
 }
 
-/** Queries the acceptors if the local history can't resolve a retry. Returns `undefined` if the term has ended. */
+/** Queries the acceptors if neither the local history nor `fetched` can resolve a retry. Returns `undefined` if the term has ended. */
 export function* fetchHistories(
   lead: Leadership,
   key: LedKey,
   request: KeyRequest,
   own: OwnHistory,
+  fetched: readonly ShownHistory[] = [],
 ): Asking<readonly ShownHistory[] | undefined> {
   const { mark } = request;
   const rules = { round: lead.round, ...lead.options };
-  let others: readonly ShownHistory[] | undefined = [];
+  let others: readonly ShownHistory[] | undefined = fetched;
   // A second query may be needed if the leader has only just caught up. On a busy key, the first responses
   // can be outdated by the time they arrive.
   for (let queries = 0; mark !== undefined && queries < queriesMax; queries++) {

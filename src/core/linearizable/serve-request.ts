@@ -34,11 +34,15 @@ export function* serveRequest(
     if (turn.kind === 'made') return { kind: 'written', revision: turn.revision, isReplayed: false };
     if (turn.kind === 'failed') return turn;
   }
-  const others = request.isRetry ? yield* fetchHistories(lead, key, request, history) : [];
-  if (others === undefined) return notSent;
   const { requestsMax } = lead.options;
-  while (request.mark !== undefined && !mayEvict(key, key.latest as LinearizableRecord, requestsMax))
+  let others = request.isRetry ? yield* fetchHistories(lead, key, request, history) : [];
+  if (others === undefined) return notSent;
+  while (request.mark !== undefined && !mayEvict(key, key.latest as LinearizableRecord, requestsMax)) {
     if ((yield* settle(lead, key, key.latest as LinearizableRecord)) === undefined) return notSent;
+    // The histories may no longer cover the key, because other requests have written it during the wait.
+    if (request.isRetry) others = yield* fetchHistories(lead, key, request, history, others);
+    if (others === undefined) return notSent;
+  }
   // Other requests may have written the key while this one waited.
   const latest = key.latest as LinearizableRecord;
   // There is no `yield` between here and the write, so no two writes build on the same state.
