@@ -30,6 +30,18 @@ test('two equal replicas exchange only a few hundred bytes', async () => {
   expect(a.traffic.bytes).toBeLessThan(200);
 });
 
+test("reports the peer's log position from the start of the exchange, because later writes were not compared", async () => {
+  const { a, b } = await pair();
+  await b.write('k', 'v');
+  b.logPlace = { log: 1, position: 1 };
+  b.intercept = ({ $case }) => {
+    if ($case === 'listLeaf') b.logPlace = { log: 1, position: 2 };
+    return undefined;
+  };
+  expect((await compare(a, b)).outcome).toMatchObject({ kind: 'equal', place: { log: 1, position: 1 } });
+  expect(b.logPlace.position).toBe(2);
+});
+
 test('restores a record that is cached in memory but lost on disk', async () => {
   const { a, b } = await pair();
   for (let i = 0; i < 20; i++) await b.receive(`k${i}`, await a.write(`k${i}`, `v${i}`));

@@ -86,6 +86,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'newest-seen-is-read',
     bug: 'a read returns the newest record that it saw, even if no majority has it',
     repeats: 'reads that go backward after an undecided write',
+    caughtBy: 'test/simulation/scenarios/linearizable.test.ts',
     patches: [
       {
         file: reader,

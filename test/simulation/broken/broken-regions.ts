@@ -180,6 +180,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'barrier-during-copy',
     bug: 'the barrier does not wait for a membership change to finish',
     repeats: 'a failover that loses acknowledged writes',
+    caughtBy: 'test/simulation/scenarios/region-barrier.test.ts',
     patches: [
       {
         file: 'src/repair/regions/barrier.ts',

@@ -177,6 +177,7 @@ export const brokenRepair: readonly BrokenVersion[] = [
     name: 'fence-missing',
     bug: 'a store that was rolled back to before a deletion is trusted after the tombstone was collected',
     repeats: 'Cassandra: a node that returns after gc_grace_seconds resurrects deleted data',
+    caughtBy: 'test/simulation/scenarios/recovery.test.ts',
     patches: [
       {
         file: 'src/membership/store-guard.ts',

@@ -71,6 +71,7 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     name: 'place-read-after-the-comparison',
     bug: 'the log position of a replica is read after an anti-entropy exchange, so writes during the exchange are skipped',
     repeats: 'a snapshot and its log offset that are read in the wrong order',
+    caughtBy: 'src/repair/anti-entropy/exchange-run.test.ts',
     patches: [
       {
         file: 'src/repair/anti-entropy/exchange-run.ts',

@@ -26,7 +26,7 @@ import { FaultInjector } from './fault-injector.ts';
 import { HintObserver } from './hint-observer.ts';
 import { Idleness } from './idleness.ts';
 import { MapObserver } from './map-observer.ts';
-import type { Ports } from './node-config.ts';
+import { type Ports, plannedConfig } from './node-config.ts';
 import { type ProgramOf, thisRelease } from './node-program.ts';
 import { RegionObserver } from './region-observer.ts';
 import { keyPrefix, SimulatedDisk } from './simulated-disk.ts';
@@ -117,6 +117,14 @@ export class Cluster {
     const rots = plan.faults.some(({ kind }) => kind === 'bit-flip');
     const disks = new Map<string, SimulatedDisk>();
     const readsAll = rots || plan.repair?.closingGraceMs !== undefined;
+    const planned = {
+      members,
+      partitions: plan.partitions,
+      repair: plan.repair ?? defaultRepair,
+      rebuildMs: readsAll ? rebuildMs : undefined,
+      hasLinearizable: plan.clients.some(isLinearizable),
+      regions: plan.regions,
+    };
     for (const id of plan.nodes) {
       const disk = new SimulatedDisk(world, { node: id, weather: plan.disk });
       disks.set(id, disk);
@@ -145,14 +153,11 @@ export class Cluster {
           },
           {
             id,
-            nodes: plan.nodes,
-            members,
-            partitions: plan.partitions,
-            repair: plan.repair ?? defaultRepair,
-            rebuildMs: readsAll ? rebuildMs : undefined,
+            number: 1 + plan.nodes.indexOf(id),
+            joins: !members.includes(id),
+            configOf: (program, edits) => plannedConfig({ ...planned, id }, program, edits),
+            closingGraceMs: plan.repair?.closingGraceMs,
             rarePaths: plan.rarePaths,
-            hasLinearizable: plan.clients.some(isLinearizable),
-            regions: plan.regions,
             programOf,
           },
         ),
@@ -290,11 +295,6 @@ export class Cluster {
   /** Kills the process or cuts its power, until `start` is called. */
   kill(node: string, how: 'process' | 'power'): void {
     this.#process(node).crash(how, 3_600_000_000);
-  }
-
-  /** Erases the disk of a node that is down. */
-  wipe(node: string): void {
-    this.#process(node).disk.wipe();
   }
 
   start(node: string): void {

@@ -1,7 +1,9 @@
 /** The configuration file of a simulated node. */
 
+import type { Config } from '../../../src/config/config.ts';
 import { linearizableBucket, workloadBuckets } from '../../workload/workload-buckets.ts';
-import type { ProcessOptions } from './simulated-process.ts';
+import type { RegionsPlan, RepairPlan } from '../plan/seed-plan.ts';
+import type { NodeProgram } from './node-program.ts';
 
 /** The cluster ID, to which context tokens are bound. */
 export const clusterId = 'simulated';
@@ -16,14 +18,56 @@ type ConfiguredPorts = ReadonlyMap<string, Ports>;
 
 export const defaultPorts: Ports = { clientPort: 7400, peerPort: 7500 };
 
+/** The parts of a plan that determine a node's configuration. */
+export interface PlannedNode {
+  readonly id: string;
+  /** The members in the node's configuration. A node that isn't listed uses them as seeds. */
+  readonly members: readonly string[];
+  readonly partitions: number;
+  readonly repair: RepairPlan;
+  /** The Merkle tree rebuild interval. Defaults to the production value. */
+  readonly rebuildMs: number | undefined;
+  /** True if the cluster has a linearizable bucket. */
+  readonly hasLinearizable: boolean;
+  readonly regions?: RegionsPlan | undefined;
+}
+
+/** The changes that the operator has made to the file during the run. */
+export interface FileEdits {
+  readonly ports: ConfiguredPorts;
+  readonly swappedRegions: readonly string[];
+  readonly joins: boolean;
+}
+
+/** A cache of parsed configurations, because parsing and validation are slow. */
+const configs = new Map<string, Config>();
+
+export function parsedConfig(program: NodeProgram, text: string, cacheKey: string = text): Config {
+  const name = `${program.name} ${cacheKey}`;
+  const config = configs.get(name) ?? program.parseConfig({ file: { name: 'simulated.yaml', text } }).config;
+  configs.set(name, config);
+  return config;
+}
+
+export function plannedConfig(node: PlannedNode, program: NodeProgram, edits: FileEdits): Config {
+  const { ports, swappedRegions, joins } = edits;
+  const text = configText(withSwappedRegions(node, swappedRegions), program.knobs, ports) + ownText(node.id);
+  const join = joins ? joinText(node, ports) : '';
+  return parsedConfig(
+    program,
+    text + join,
+    ports.size > 0 || node.regions !== undefined ? text + join : text,
+  );
+}
+
 /** Returns the node-specific configuration. One node in three uses the B-tree engine, which syncs every commit. */
-export function ownText(id: string): string {
+function ownText(id: string): string {
   const engine = Number(id.slice(1)) % 3 === 0 ? 'btree' : 'lsm';
   return `node: ${id}\nstorage: { engine: ${engine}, path: /simulated/${id} }\n`;
 }
 
 /** Returns the configuration of a joining node, whose seeds are the initial members. */
-export function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts): string {
+function joinText({ id, members }: PlannedNode, ports: ConfiguredPorts): string {
   // An operator who has moved all nodes lists all of them, because the first members may have left.
   const seeds = [...new Set([...members, ...ports.keys()])]
     .filter((seed) => seed !== id || members.includes(id))
@@ -32,11 +76,7 @@ export function joinText({ id, members }: ProcessOptions, ports: ConfiguredPorts
 }
 
 /** `known` lists the tuning settings that the release accepts. Others are omitted. */
-export function configText(
-  options: ProcessOptions,
-  known: ReadonlySet<string>,
-  ports: ConfiguredPorts,
-): string {
+function configText(options: PlannedNode, known: ReadonlySet<string>, ports: ConfiguredPorts): string {
   const { id: self, members, partitions, repair, rebuildMs, regions } = options;
   const joins = !members.includes(self);
   // A joining node needs its own entry to use nondefault ports or to have a region.
@@ -74,7 +114,7 @@ ${own.join('')}log: { level: silent }
 `;
 }
 
-function bucketsOf({ hasLinearizable, regions }: ProcessOptions): readonly object[] {
+function bucketsOf({ hasLinearizable, regions }: PlannedNode): readonly object[] {
   const buckets = hasLinearizable ? [...workloadBuckets, linearizableBucket] : workloadBuckets;
   return buckets.map((bucket) => ({
     ...bucket,
@@ -83,7 +123,7 @@ function bucketsOf({ hasLinearizable, regions }: ProcessOptions): readonly objec
   }));
 }
 
-export function withSwappedRegions(options: ProcessOptions, [a, b]: readonly string[]): ProcessOptions {
+function withSwappedRegions(options: PlannedNode, [a, b]: readonly string[]): PlannedNode {
   const { regions } = options;
   if (regions === undefined || a === undefined || b === undefined) return options;
   const { [a]: ofA = '', [b]: ofB = '' } = regions.ofNodes;

@@ -41,8 +41,14 @@ export interface StoredRecordNow {
   readonly record: Uint8Array | undefined;
 }
 
-/** The first byte of each kind of engine key. See src/storage/stores/{identity,record,hint}-store.ts. */
-export const keyPrefix = { identity: 0x00, record: 0x01, hint: 0x02, hintOrder: 0x03 } as const;
+/** The first byte of each kind of engine key. See src/storage/stores/{identity,record,hint,tombstone}-store.ts. */
+export const keyPrefix = {
+  identity: 0x00,
+  record: 0x01,
+  hint: 0x02,
+  hintOrder: 0x03,
+  tombstone: 0x05,
+} as const;
 
 const recordHeaderLength = 3;
 /** The most operations to list in one trace line. The rest are only counted. */
@@ -81,6 +87,8 @@ export class SimulatedDisk {
   #marking: (() => void) | undefined;
   #failReadsPercent = 0;
   #stalls = 0;
+  /** The tasks that wait for `release`. */
+  #held: (() => void)[] | undefined;
   #failNext: { readonly applied: boolean | undefined } | undefined;
 
   constructor(world: World, options: SimulatedDiskOptions) {
@@ -147,6 +155,17 @@ export class SimulatedDisk {
   /** While the disk is full, all writes and some opens fail with `disk-full`. */
   setFull(full: boolean): void {
     this.#full = full;
+  }
+
+  /** Blocks all writes and syncs until `release` is called. */
+  hold(): void {
+    this.#held ??= [];
+  }
+
+  release(): void {
+    const held = this.#held ?? [];
+    this.#held = undefined;
+    for (const perform of held) perform();
   }
 
   /** Multiplies all latencies by `factor`. */
@@ -304,6 +323,10 @@ export class SimulatedDisk {
   };
 
   #perform(task: DiskTask, owner: EventOwner, over: (failure: unknown) => void): void {
+    if (this.#held !== undefined) {
+      this.#held.push(() => this.#perform(task, owner, over));
+      return;
+    }
     const { writeMin, writeMax, syncMin, syncMax } = this.#weather;
     const sync = task.kind === 'flush' || task.sync;
     const holder = this.#holder;

@@ -20,6 +20,7 @@ import { SimulatedLink, travelText } from './simulated-link.ts';
 import { eventKind, type World } from './world.ts';
 
 type Accept = (channel: PeerChannel, stream: FrameStream) => void;
+type Distances = Pick<RegionsPlan, 'ofNodes' | 'delayMs'>;
 type Address = { readonly host: string; readonly port: number };
 
 /** The owner number of network events in the hash. No process uses it. */
@@ -38,7 +39,7 @@ interface ListeningSocket {
 export class SimulatedNetwork {
   readonly #world: World;
   readonly #weather: NetworkWeather;
-  readonly #regions: RegionsPlan | undefined;
+  readonly #regions: Distances | undefined;
   #calm = false;
   readonly #wire = new EventOwner('wire', wireNumber);
   readonly #links = new Map<string, SimulatedLink>();
@@ -51,7 +52,7 @@ export class SimulatedNetwork {
   #messages = 0;
   #nextPort = 40_000;
 
-  constructor(world: World, weather: NetworkWeather, regions?: RegionsPlan) {
+  constructor(world: World, weather: NetworkWeather, regions?: Distances) {
     this.#regions = regions;
     this.#world = world;
     this.#weather = weather;

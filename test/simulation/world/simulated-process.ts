@@ -13,16 +13,8 @@ import type { Logger } from '../../../src/observe/log.ts';
 import { EventOwner } from '../kernel/scheduler.ts';
 import type { SimulatedClock } from '../kernel/simulated-clock.ts';
 import { SimulatedEnv } from '../kernel/simulated-env.ts';
-import type { RegionsPlan, RepairPlan } from '../plan/seed-plan.ts';
 import type { SimulatedClientPort } from './client-port.ts';
-import {
-  configText,
-  defaultPorts,
-  joinText,
-  ownText,
-  type Ports,
-  withSwappedRegions,
-} from './node-config.ts';
+import { defaultPorts, type FileEdits, type Ports } from './node-config.ts';
 import { type NodeProgram, type ProgramOf, thisRelease } from './node-program.ts';
 import type { SimulatedDisk } from './simulated-disk.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
@@ -30,17 +22,14 @@ import { eventKind, type World } from './world.ts';
 
 export interface ProcessOptions {
   readonly id: string;
-  /** All nodes in the plan. */
-  readonly nodes: readonly string[];
-  /** The members in the node's configuration. A node that isn't listed uses them as seeds and waits to be added. */
-  readonly members: readonly string[];
-  readonly partitions: number;
-  readonly repair: RepairPlan;
-  /** The Merkle tree rebuild interval. Defaults to the production value. */
-  readonly rebuildMs: number | undefined;
-  /** True if the cluster has a linearizable bucket. */
-  readonly hasLinearizable: boolean;
-  readonly regions?: RegionsPlan | undefined;
+  /** Identifies the machine in the event hash. Counts from 1. */
+  readonly number: number;
+  /** True if the node stays off until `turnOn`, and then waits to be added to the cluster. */
+  readonly joins: boolean;
+  /** Returns the configuration for the next start. */
+  readonly configOf: (program: NodeProgram, edits: FileEdits) => Config;
+  /** The delay before vector clock compaction. Defaults to the production value. */
+  readonly closingGraceMs?: number | undefined;
   readonly rarePaths: Readonly<Record<string, number>>;
   readonly programOf: ProgramOf;
 }
@@ -56,6 +45,8 @@ export interface ProcessDependencies {
   readonly onBug: (node: string, problem: string) => void;
   /** Called when the node quarantines its outdated data and starts empty. */
   readonly onQuarantine: (node: string) => void;
+  /** Called with each log line. Without a trace, the node logs only errors. */
+  readonly onLog?: (line: string) => void;
   /** Called with the initial map version when a process starts serving. */
   readonly onServing?: (node: string, mapNumber: number) => void;
   /** Called with the final map version when a process ends. */
@@ -86,13 +77,12 @@ const closeGraceMicros = 5_000_000;
 /** The log text that marks an internal error. See `reportIncident` and `onUnexpected` in wiring.ts. */
 const bugText = 'failed unexpectedly';
 
-/** A cache of parsed configurations, because parsing and validation are slow. */
-const configs = new Map<string, Config>();
-
 export class SimulatedProcess {
   readonly id: string;
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
+  /** The errors that ended a process or kept it from starting, oldest first. */
+  readonly failures: Error[] = [];
   restarts = 0;
   /** When the current process started. */
   startedMs = 0;
@@ -124,8 +114,8 @@ export class SimulatedProcess {
     this.id = options.id;
     this.disk = dependencies.disk;
     this.clock = dependencies.clock;
-    this.#machine = new EventOwner(options.id, this.#number * 64);
-    this.#joins = !options.members.includes(options.id);
+    this.#machine = new EventOwner(options.id, options.number * 64);
+    this.#joins = options.joins;
     this.#isOff = this.#joins;
   }
 
@@ -175,7 +165,7 @@ export class SimulatedProcess {
     this.#lives++;
     if (this.#lives > 1) this.restarts++;
     this.startedMs = this.#deps.world.scheduler.nowMicros / 1_000;
-    const owner = new EventOwner(this.id, this.#number * 64 + Math.min(this.#lives, 63));
+    const owner = new EventOwner(this.id, this.#options.number * 64 + Math.min(this.#lives, 63));
     if (this.#suspensions > 0) owner.state = 'suspended';
     const life: Life = { owner, node: undefined, port: undefined, isWaiting: false };
     this.#life = life;
@@ -219,11 +209,13 @@ export class SimulatedProcess {
             this.#stop(life, node);
           });
           void node.failed.then((error) => {
+            this.failures.push(error);
             this.#notify(`its disk has failed: ${error.message}`);
             this.#stop(life, node);
           });
         },
         (error: Error) => {
+          this.failures.push(error);
           this.#notify(`could not start: ${error.message}`);
           // The service manager doesn't restart after this exit code.
           if ((error as { code?: string }).code === 'removed') this.#isOff = true;
@@ -242,7 +234,8 @@ export class SimulatedProcess {
 
   /** Starts the node, after joining the cluster if its configuration doesn't list it as a member. */
   async #startNode(life: Life, program: NodeProgram, overrides: NodeOverrides): Promise<Node> {
-    const config = this.#config(program);
+    const edits = { ports: this.#configuredPorts, swappedRegions: this.swappedRegions, joins: this.#joins };
+    const config = this.#options.configOf(program, edits);
     if (!this.#joins) return await program.startNode(config, overrides);
     const { env, network, openEngine, log } = overrides;
     const given = { env, network, openEngine, log } as Required<JoinClusterOptions>;
@@ -253,7 +246,7 @@ export class SimulatedProcess {
   }
 
   #epochClosing(): Pick<NodeOverrides, 'epochClosing'> {
-    const { closingGraceMs } = this.#options.repair;
+    const { closingGraceMs } = this.#options;
     if (closingGraceMs === undefined) return {};
     const isOver = (): boolean => !this.takesRarePaths;
     return {
@@ -380,33 +373,12 @@ export class SimulatedProcess {
     });
   }
 
-  get #number(): number {
-    return 1 + this.#options.nodes.indexOf(this.id);
-  }
-
-  #config(program: NodeProgram): Config {
-    const ports = this.#configuredPorts;
-    const text = configText(withSwappedRegions(this.#options, this.swappedRegions), program.knobs, ports);
-    const join = this.#joins ? joinText(this.#options, ports) : '';
-    const name = `${program.name} ${this.id} ${text}${ports.size > 0 || this.#options.regions !== undefined ? join : ''}`;
-    let config = configs.get(name);
-    if (config === undefined) {
-      ({ config } = program.parseConfig({
-        file: {
-          name: 'simulated.yaml',
-          text: `${text}${ownText(this.id)}${join}`,
-        },
-      }));
-      configs.set(name, config);
-    }
-    return config;
-  }
-
   #logger(): Logger {
-    const { world, onBug } = this.#deps;
+    const { world, onBug, onLog } = this.#deps;
     const { trace, scheduler } = world;
     const target = {
       write: (line: string): void => {
+        onLog?.(line);
         if (trace === undefined && !line.includes(bugText)) return;
         const { level, msg, error } = JSON.parse(line) as {
           level: string;

@@ -2,7 +2,6 @@
 
 import { parseConfig } from '../../../src/config/parse-config.ts';
 import type { Env } from '../../../src/env/env.ts';
-import type { Network } from '../../../src/env/network.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { joinCluster } from '../../../src/node/join-cluster.ts';
 import { Node } from '../../../src/node/node.ts';
@@ -16,9 +15,10 @@ import {
 import { openMemoryEngine } from '../../../src/storage/engines/memory.ts';
 import { freePorts } from '../../../tools/free-ports.ts';
 import { type Clients, clientsOf } from '../grpc/client-port.ts';
-import { until } from './real-cluster.ts';
+import { type ObservedNode, settled } from './settled.ts';
+import { withTolerantSettings } from './tolerant-settings.ts';
 
-export class BreakableEngine implements StorageEngine {
+class BreakableEngine implements StorageEngine {
   readonly kind = 'memory';
   readonly tailDropped = false;
   readonly #engine = openMemoryEngine();
@@ -68,104 +68,90 @@ export class BreakableEngine implements StorageEngine {
   }
 }
 
-export interface LocalNode {
-  readonly id: string;
+/** Configuration in the file format. */
+type Settings = Readonly<Record<string, unknown>>;
+
+export interface LocalNode extends ObservedNode {
   readonly node: Node;
+  /** The node uses this engine unless its settings select one on disk. */
   readonly engine: BreakableEngine;
   readonly clients: Clients;
   readonly address: string;
-  /** The URL of the HTTP port, without a path. */
-  readonly httpOrigin: string;
+  stop(): Promise<void>;
 }
 
 export interface LocalNodes {
   readonly nodes: readonly LocalNode[];
+  node(id: string): LocalNode;
   /** Starts a node that waits to be added, and resolves once it is serving. */
   join(id: string, region?: string): Promise<LocalNode>;
   stop(): Promise<void>;
 }
 
-export interface LocalNodesOptions {
-  /** Returns more fields for a member's entry in the configuration, such as its ID and region. */
-  readonly memberAt?: (index: number) => { readonly id: string; readonly region: string };
-  readonly wrapNetwork?: (node: string, network: Network) => Network;
-}
-
-/** `settings` adds configuration in the file format. `env` is shared by all nodes and defaults to the real environment. */
+/** Starts a cluster, and waits until it has settled. `size` is the number of nodes (`n1`, `n2`), or their number per region (`eu1`). */
 export async function startLocalNodes(
-  count: number,
-  settings: Readonly<Record<string, unknown>> = {},
+  size: number | Readonly<Record<string, number>>,
+  settings: Settings = {},
   env: Env = systemEnv(),
-  { memberAt, wrapNetwork = (_, network) => network }: LocalNodesOptions = {},
 ): Promise<LocalNodes> {
-  const ports = await freePorts(count * 3);
-  const members = Array.from({ length: count }, (_, index) => ({
-    id: `n${index + 1}`,
-    host: '127.0.0.1',
-    client_port: ports[index * 3],
-    peer_port: ports[index * 3 + 1],
-    http_port: ports[index * 3 + 2],
-    ...memberAt?.(index),
-  }));
-  const cluster = { id: 'local', partitions: 64 };
-  const started: LocalNode[] = [];
-  const stop = async (): Promise<void> => {
-    for (const { clients, engine } of started) {
-      clients.channel.close();
-      engine.hold()();
-    }
-    await Promise.all(started.map(({ node }) => node.stop({ deadlineMs: 0 })));
+  const members: Settings[] = [];
+  for (const [region, count] of typeof size === 'number'
+    ? [[undefined, size] as const]
+    : Object.entries(size)) {
+    for (let number = 1; number <= count; number++)
+      members.push({ id: `${region ?? 'n'}${number}`, region, ...(await freeAddress()) });
+  }
+  const nodes: LocalNode[] = [];
+  const start = async (file: Settings): Promise<LocalNode> => {
+    const node = await startLocalNode({ ...file, ...settings }, env);
+    nodes.push(node);
+    return node;
   };
+  const stop = async (): Promise<void> => void (await Promise.all(nodes.map((node) => node.stop())));
   try {
-    for (const { id, client_port, http_port } of members) {
-      const file = { cluster, members, node: id, storage: { engine: 'memory' }, ...settings };
-      const { config } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });
-      const engine = new BreakableEngine();
-      const node = await Node.start(config, {
-        env,
-        log: silentLogger(),
-        openEngine: async () => engine,
-        wrapNetwork: (network) => wrapNetwork(id, network),
-      });
-      const address = `127.0.0.1:${client_port}`;
-      const httpOrigin = `http://127.0.0.1:${http_port}`;
-      started.push({ id, node, engine, address, httpOrigin, clients: clientsOf(address) });
-    }
-    await until(async () => {
-      const views = await Promise.all(started.map(({ clients }) => clients.topology.getTopology({})));
-      return views.every(({ topology }) => topology?.nodes.every(({ state }) => state === 2));
-    });
-    // The nodes are ready shortly before a cluster map lists the stores that vote on linearizable keys.
-    const configured = started[0]?.node.config.buckets ?? [];
-    if (configured.some(({ conflictPolicy }) => conflictPolicy === 'linearizable')) {
-      await until(async () => {
-        const statuses = await Promise.all(
-          started.map(({ clients }) => clients.cluster.getClusterStatus({})),
-        );
-        return statuses.every(({ status }) => (status?.mapNumber ?? 0) > 1);
-      });
-    }
+    for (const { id } of members) await start({ node: id, members });
+    await settled(nodes);
   } catch (error) {
     await stop();
     throw error;
   }
-  const join = async (id: string, region?: string): Promise<LocalNode> => {
-    const [client_port, peer_port, http_port] = await freePorts(3);
-    const own = { id, region, host: '127.0.0.1', client_port, peer_port, http_port };
-    // List every member, because any of them may be down.
-    const join = members.map(({ host, peer_port }) => ({ host, peer_port }));
-    const file = { join, members: [own], node: id, storage: { engine: 'memory' }, ...settings };
-    const { config: alone } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });
-    const never = new Promise<never>(() => {});
-    const log = silentLogger();
-    const { config, ...joined } = await joinCluster(alone, { log, env }, never);
-    const engine = new BreakableEngine();
-    const node = await Node.start(config, { env, log, ...joined, openEngine: async () => engine });
-    const address = `127.0.0.1:${client_port}`;
-    const httpOrigin = `http://127.0.0.1:${http_port}`;
-    const local = { id, node, engine, address, httpOrigin, clients: clientsOf(address) };
-    started.push(local);
-    return local;
+  // List every member as a seed, because any of them may be down.
+  const join = members.map(({ host, peer_port }) => ({ host, peer_port }));
+  return {
+    nodes,
+    node: (id) => nodes.find((node) => node.id === id) as LocalNode,
+    join: async (id, region) =>
+      start({ node: id, members: [{ id, region, ...(await freeAddress()) }], join }),
+    stop,
   };
-  return { nodes: started, join, stop };
+}
+
+/** Starts one node. If `settings` lists seeds, the node first waits to be added to their cluster. */
+export async function startLocalNode(settings: Settings, env: Env = systemEnv()): Promise<LocalNode> {
+  const defaults = { cluster: { id: 'local', partitions: 64 }, storage: { engine: 'memory' } };
+  const text = JSON.stringify(withTolerantSettings({ ...defaults, ...settings }));
+  const { config: parsed } = parseConfig({ file: { name: 'test', text } });
+  const log = silentLogger();
+  const { config, ...joined } =
+    parsed.join.length > 0
+      ? await joinCluster(parsed, { log, env }, new Promise(() => {}))
+      : { config: parsed };
+  const engine = new BreakableEngine();
+  const inMemory = config.storage.engine === 'memory' && { openEngine: async () => engine };
+  const node = await Node.start(config, { env, log, ...joined, ...inMemory });
+  const address = `127.0.0.1:${node.addresses.client}`;
+  const httpOrigin = `http://127.0.0.1:${node.addresses.http}`;
+  const clients = clientsOf(address);
+  const stop = (): Promise<void> => {
+    clients.channel.close();
+    engine.hold()();
+    return node.stop({ deadlineMs: 0 });
+  };
+  return { id: config.node, node, engine, address, httpOrigin, clients, channel: clients.channel, stop };
+}
+
+/** Returns the address fields of a member's entry in the configuration file. */
+export async function freeAddress(): Promise<Settings> {
+  const [client_port, peer_port, http_port] = await freePorts(3);
+  return { host: '127.0.0.1', client_port, peer_port, http_port };
 }

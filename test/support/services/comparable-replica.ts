@@ -23,7 +23,7 @@ import type { CallOutcome } from '../../../src/peer-link/call-outcome.ts';
 import { type CallBody, type ReplyBody, replicaError } from '../../../src/peer-link/peer-calls.ts';
 import type { PeerCallHandler, PeerCallHandlers, PeerResponse } from '../../../src/peer-link/served-calls.ts';
 import { exchangeCalls } from '../../../src/repair/anti-entropy/exchange-calls.ts';
-import type { ExchangeLink } from '../../../src/repair/anti-entropy/exchange-peer.ts';
+import type { ExchangeLink, PeerPlace } from '../../../src/repair/anti-entropy/exchange-peer.ts';
 import type { ExchangeRunDependencies } from '../../../src/repair/anti-entropy/exchange-run.ts';
 import type { History } from '../../../src/repair/anti-entropy/history-transfer.ts';
 import { ReplicaTrees } from '../../../src/repair/anti-entropy/replica-trees.ts';
@@ -84,6 +84,7 @@ export class ComparableReplica {
   intercept: (body: CallBody) => CallOutcome | undefined = () => undefined;
   /** The cluster map version. The replica rejects calls with any other version. */
   mapNumber = 1;
+  logPlace: PeerPlace | undefined;
   /** The tombstone collection history that the replica sends to peers, and the histories that it received. */
   history: History = { collected: [], fences: [], promises: [] };
   readonly toldHistories: History[] = [];
@@ -214,7 +215,7 @@ export class ComparableReplica {
         store: { identity, flush: () => commit.flush() },
         history: { historyFor: () => this.history },
         closing: { ownStore: { replica: own, newestEpoch: 1, keepsHints: false } },
-        logPlace: () => undefined,
+        logPlace: () => this.logPlace,
       }),
     };
   }

@@ -1,0 +1,80 @@
+/** Records the calls between simulated nodes, and delays those that a scenario selects. */
+
+import type { Network, PeerChannel } from '../../../../src/env/network.ts';
+import { ExchangeRequest } from '../../../../src/gen/kindred/peer/v1/peer.ts';
+import type { CallBody } from '../../../../src/peer-link/peer-calls.ts';
+
+interface Path {
+  readonly from: string;
+  readonly to: string;
+  readonly channel: PeerChannel;
+}
+
+export interface PeerCall extends Path {
+  readonly call: CallBody;
+  readonly mapVersion: number;
+}
+
+export interface HeldCalls {
+  /** Returns true once a call has been delayed. */
+  hasCaught(): boolean;
+  /** Sends the delayed calls, and delays no more. */
+  release(): void;
+}
+
+export class PeerTraffic {
+  /** All calls, including delayed ones, in the order in which the nodes made them. */
+  readonly calls: PeerCall[] = [];
+  /** The connections that have closed, such as `n1>n2 control`. */
+  readonly closed: string[] = [];
+  /** New connections on these channels close immediately. */
+  readonly blockedChannels: Set<PeerChannel> = new Set();
+  readonly #holds = new Set<{
+    readonly matches: (call: PeerCall) => boolean;
+    readonly sends: (() => void)[];
+  }>();
+
+  hold(matches: (call: PeerCall) => boolean): HeldCalls {
+    const hold = { matches, sends: [] as (() => void)[] };
+    this.#holds.add(hold);
+    return {
+      hasCaught: () => hold.sends.length > 0,
+      release: () => {
+        this.#holds.delete(hold);
+        for (const send of hold.sends) send();
+      },
+    };
+  }
+
+  intercept(from: string, network: Network): Network {
+    return {
+      listen: (address, accept) => network.listen(address, accept),
+      dial: (address, channel) => {
+        const stream = network.dial(address, channel);
+        const send = stream.send.bind(stream);
+        stream.onClose(() => this.closed.push(`${from}>${address.host} ${channel}`));
+        if (this.blockedChannels.has(channel)) stream.close();
+        if (channel === 'data' || channel === 'background')
+          stream.send = (frame) => this.#send(frame, { from, to: address.host, channel }, send);
+        return stream;
+      },
+    };
+  }
+
+  /** A frame carries a batch of calls, so a delayed call moves to a frame of its own. */
+  #send(frame: Uint8Array, path: Path, send: (frame: Uint8Array) => boolean): boolean {
+    const request = ExchangeRequest.decode(frame);
+    const sendOnly = (calls: ExchangeRequest['calls']) =>
+      send(ExchangeRequest.encode({ ...request, calls }).finish());
+    const passing = request.calls.filter((envelope) => {
+      if (envelope.call === undefined) return true;
+      const call = { ...path, call: envelope.call, mapVersion: request.layoutVersion };
+      this.calls.push(call);
+      const hold = [...this.#holds].find(({ matches }) => matches(call));
+      hold?.sends.push(() => sendOnly([envelope]));
+      return hold === undefined;
+    });
+    if (passing.length === request.calls.length) return send(frame);
+    return passing.length === 0 || sendOnly(passing);
+  }
+}

@@ -1,0 +1,125 @@
+/** Watches on four nodes with three replicas per key, so every node has to follow peers for some keys. */
+
+import { crc32 } from 'node:zlib';
+import { beforeEach, expect, test } from 'vitest';
+import { allKeys, recordRangeOf } from '../../../src/core/scan/key-range.ts';
+import { StreamTokens } from '../../../src/core/scan/stream-tokens.ts';
+import { watchTokenForm } from '../../../src/core/watch/resume-point.ts';
+import { digest64 } from '../../../src/env/xxhash.ts';
+import { clusterId } from '../world/node-config.ts';
+import { OpenWatch, rangeOf, type WatchRequest } from './harness/open-watch.ts';
+import { at, keyOf, names, textOf } from './harness/requests.ts';
+import { locks } from './harness/settings.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const buckets = [{ name: 'shop' }, { name: 'last', conflict_policy: 'last-write-wins' }, locks];
+const shop = rangeOf('shop');
+const tokens = new StreamTokens(watchTokenForm, Buffer.from(clusterId), digest64, crc32);
+let cluster: SimulatedCluster;
+
+beforeEach(async () => {
+  cluster = await SimulatedCluster.start({ nodes: 4, buckets });
+});
+
+const watch = (via: string, request: WatchRequest) => OpenWatch.synced(cluster.node(via), request);
+
+/** Returns the scope to which the watch service binds its resume tokens. */
+function scopeOf(bucket: string, prefix = ''): Uint8Array {
+  const { from, to } = recordRangeOf(bucket, { ...allKeys, prefix: Buffer.from(prefix) });
+  return tokens.scopeOf(Buffer.concat([Buffer.from([from.length, 0]), from, to]));
+}
+
+/** Writes 20 keys through the nodes in turn, and returns their values. */
+async function writeKeys(bucket: string, ids = cluster.ids): Promise<Record<string, string>> {
+  const keys = names(20);
+  for (const [index, key] of keys.entries())
+    await cluster.put(ids[index % ids.length] as string, `${bucket}:${key}`, key);
+  return Object.fromEntries(keys.map((key) => [key, key]));
+}
+
+/** Waits until anti-entropy has given a watch of `shop` its resume positions on the other replicas. */
+function learnsOtherPositions(watching: OpenWatch): Promise<void> {
+  return cluster.until(async () => {
+    const heartbeat = String(cluster.nowMs);
+    await cluster.put('n1', 'shop:heartbeat', heartbeat, at('all'));
+    await watching.reports({ heartbeat });
+    return tokens.decode(watching.token, scopeOf('shop'), '').others.length === 3;
+  });
+}
+
+test.each(['shop', 'last', 'locks'])(
+  'a watch of %s reports changes made through any node',
+  async (bucket) => {
+    await cluster.put('n1', `${bucket}:before`, '1');
+    const changes = await watch('n4', rangeOf(bucket));
+    const current = await watch('n2', { ...rangeOf(bucket), includeCurrent: true });
+    expect(current.values).toEqual({ before: '1' });
+
+    const expected = { ...(await writeKeys(bucket)), before: '(absent)' };
+    await cluster.delete('n3', `${bucket}:before`);
+    for (const each of [changes, current]) await each.reports(expected);
+    expect([changes.values, current.values]).toEqual([expected, expected]);
+    expect(changes.hasGap).toBe(false);
+  },
+);
+
+test('a single-key watch reports only that key, and resumes through another node', async () => {
+  const target = { $case: 'key', value: keyOf('followed') } as const;
+  const first = await watch('n1', { target });
+  await cluster.put('n2', 'another', 'x');
+  await cluster.put('n2', 'followed', 'one');
+  await first.reports({ followed: 'one' });
+  await first.close();
+
+  await cluster.put('n2', 'another', 'y');
+  await cluster.put('n3', 'followed', 'two');
+  const second = new OpenWatch(cluster.node('n4'), { target, resumeToken: first.token });
+  await second.reports({ followed: 'two' });
+  expect(second.hasGap).toBe(false);
+  expect([first.values, second.values]).toEqual([{ followed: 'one' }, { followed: 'two' }]);
+});
+
+test('rejects invalid requests and names the field', async () => {
+  await expect(watch('n1', {})).rejects.toThrow('target: is required');
+  await expect(watch('n1', rangeOf('nowhere'))).rejects.toThrow('no bucket "nowhere"');
+  await expect(watch('n1', rangeOf('shop', 'a'.repeat(1_025)))).rejects.toThrow('range.prefix');
+  await expect(watch('n1', { ...shop, resumeToken: Buffer.from('x') })).rejects.toThrow('resume_token');
+});
+
+test('a watch that cannot resume reports a gap and then all current values', async () => {
+  await writeKeys('last');
+  const request = { ...rangeOf('last', 'k1'), includeCurrent: true };
+  const before = await watch('n1', request);
+  expect(Object.keys(before.values)).toHaveLength(11);
+
+  const lost = { isSynced: true, plan: 0, map: 0, places: [], others: [], ahead: [] };
+  const after = await watch('n1', { ...request, resumeToken: tokens.encode(lost, scopeOf('last', 'k1')) });
+  expect(after.messages[0]?.gap).toBe(true);
+  expect(after.values).toEqual(before.values);
+});
+
+test('a watch resumes on another replica without a gap after the followed replica restarts', async () => {
+  const before = await watch('n1', shop);
+  await learnsOtherPositions(before);
+  await before.close();
+  const missed = await writeKeys('shop');
+  await cluster.restart('n1');
+
+  const after = new OpenWatch(cluster.node('n3'), { ...shop, resumeToken: before.token });
+  await after.reports(missed);
+  expect(after.hasGap).toBe(false);
+});
+
+test('a stopping node ends its watches, and a watch that followed it fails over to another replica', async () => {
+  const following = await watch('n1', { ...shop, includeCurrent: true });
+  // The token names n1, and one peer for the keys that n1 doesn't replicate.
+  const followed = ['n2', 'n3', 'n4'].find((id) => textOf(following.token).includes(id)) as string;
+  const direct = await watch(followed, shop);
+  await learnsOtherPositions(following);
+
+  await cluster.stop(followed);
+  await expect(direct.readUntil(() => false)).rejects.toThrow('shutting down');
+  const survivors = cluster.ids.filter((id) => id !== followed);
+  await following.reports(await writeKeys('shop', survivors));
+  expect(following.hasGap).toBe(false);
+});
