@@ -4,7 +4,7 @@ import { fill, type LoadFigures, type LoadSpec, type LoadTimes, load } from './c
 import { figureCells, whole } from './report/format.ts';
 import { type LoadMedian, loadMedian } from './report/median.ts';
 import { columnTable } from './report/table.ts';
-import { notify, type ResultKind, type Session, type SystemName, say, systemNames } from './session.ts';
+import { notify, type Session, type SystemName, say, systemNames } from './session.ts';
 import type { Cluster } from './targets/cluster.ts';
 
 export interface LoadRow {
@@ -12,8 +12,6 @@ export interface LoadRow {
   /** Unique within its system. */
   readonly name: string;
   readonly spec: LoadSpec;
-  /** If true, every run inserts keys that no earlier run has used. Defaults to false. */
-  readonly hasNewKeys?: boolean;
 }
 
 export interface LoadRowResult {
@@ -39,24 +37,16 @@ export async function interleaved(
     await fillOnce(cluster, row.spec);
     runs.push({ row, cluster, rounds: [] });
   }
-  // Kindred, the baseline and Cassandra need a JIT warm-up. The other systems are compiled ahead of time.
+  // Kindred and Cassandra need a JIT warm-up. etcd is compiled ahead of time.
   for (const { row, cluster } of runs) await prime(row, cluster, options);
   for (let round = 1; round <= options.rounds; round++) {
     for (const { row, cluster, rounds } of runs) {
-      const figures = await load(cluster, nextSpec(row), options);
+      const figures = await load(cluster, row.spec, options);
       rounds.push(figures);
       notify(`round ${round} of ${options.rounds}: ${row.system} ${row.name}: ${whole(figures.perSecond)}/s`);
     }
   }
   return runs.map(({ row, rounds }) => ({ system: row.system, name: row.name, median: loadMedian(rounds) }));
-}
-
-/** More keys than any load inserts. */
-const newKeysPerLoad = 500_000;
-let loadsWithNewKeys = 0;
-
-function nextSpec({ spec, hasNewKeys = false }: LoadRow): LoadSpec {
-  return hasNewKeys ? { ...spec, newKeysFrom: spec.keys + newKeysPerLoad * loadsWithNewKeys++ } : spec;
 }
 
 /** The number and length of the warm-up runs. */
@@ -68,11 +58,6 @@ interface Priming {
 /** Cassandra needs longer, because a JVM compiles hot code late and in two tiers, and four JVMs share the cores. */
 const primings: Readonly<Partial<Record<SystemName, Priming>>> = {
   kindred: { windowMs: 500, timesMax: 1 },
-  'kindred-lsm': { windowMs: 500, timesMax: 1 },
-  'kindred-btree': { windowMs: 500, timesMax: 1 },
-  'kindred-linearizable': { windowMs: 2_000, timesMax: 2 },
-  bare: { windowMs: 500, timesMax: 1 },
-  'bare-store': { windowMs: 500, timesMax: 1 },
   cassandra: { windowMs: 5_000, timesMax: 12 },
 };
 /** A speedup of this factor over the previous run means that code is still being compiled. */
@@ -87,13 +72,13 @@ async function prime(row: LoadRow, cluster: Cluster, { warmUpMs }: LoadTimes): P
   const { windowMs, timesMax } = priming;
   const before = primed.get(cluster) ?? new Set();
   primed.set(cluster, before);
-  const { target, mix, readLevel, writeLevel, writes } = spec;
-  const kind = JSON.stringify([target, mix.shares, readLevel, writeLevel, writes]);
+  const { target, mix, readLevel, writeLevel } = spec;
+  const kind = JSON.stringify([target, mix.shares, readLevel, writeLevel]);
   if (before.has(kind)) return;
   before.add(kind);
   let best = 0;
   for (let time = 1; time <= timesMax; time++) {
-    const { perSecond } = await load(cluster, nextSpec(row), { warmUpMs, windowMs });
+    const { perSecond } = await load(cluster, row.spec, { warmUpMs, windowMs });
     if (perSecond < best * fasterByAtLeast) return;
     best = perSecond;
   }
@@ -104,9 +89,8 @@ const filled = new WeakMap<Cluster, Map<number, number>>();
 
 /** Writes the keys of `spec` unless they already exist. */
 export async function fillOnce(cluster: Cluster, spec: LoadSpec): Promise<void> {
-  const { target, keys, valueBytes, writes = 'puts', bucket } = spec;
-  // A counter is created by its first increment.
-  if (target === 'no-op' || target === 'bare' || writes !== 'puts') return;
+  const { target, keys, valueBytes, bucket } = spec;
+  if (target === 'no-op' || target === 'bare') return;
   const before = filled.get(cluster) ?? new Map<number, number>();
   filled.set(cluster, before);
   if ((before.get(valueBytes) ?? 0) >= keys) return;
@@ -119,7 +103,7 @@ export async function fillOnce(cluster: Cluster, spec: LoadSpec): Promise<void> 
 /** Prints the results and any failures under `heading`, and saves them as `kind`. Returns exit code 1 if an operation failed. */
 export async function conclude(
   session: Session,
-  kind: ResultKind,
+  kind: string,
   heading: string,
   { options, rows }: { readonly options: InterleavedOptions; readonly rows: readonly LoadRowResult[] },
 ): Promise<number> {

@@ -5,35 +5,25 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { budgetBytesMin } from '../src/config/memory-budget.ts';
 import { settings as schema } from '../src/config/settings.ts';
 import { untaggedReleases } from '../tools/releases.ts';
-import { type ClientName, clientNames, runClients } from './commands/clients.ts';
-import { type CompareOptions, runCompare, runProfile } from './commands/compare.ts';
+import { runCassandra } from './commands/cassandra.ts';
 import { runEarlier } from './commands/earlier.ts';
 import { runExplain } from './commands/explain.ts';
 import { bucketNames, type HeadlineOptions, runHeadline } from './commands/headline.ts';
-import { runHotKey } from './commands/hot-key.ts';
 import { runHttp } from './commands/http.ts';
 import { runLatency } from './commands/latency.ts';
-import { runLinearizable } from './commands/linearizable.ts';
-import { runMatrix, usualValueBytes } from './commands/matrix.ts';
+import type { LoadSpec } from './commands/load.ts';
 import { runNodes } from './commands/nodes.ts';
-import { runOverload } from './commands/overload.ts';
-import { type PeersOptions, runCassandra, runPeers } from './commands/peers.ts';
-import { runRatios } from './commands/ratios.ts';
+import { runProfile } from './commands/profile.ts';
+import { basicLoads, runRatios } from './commands/ratios.ts';
 import { runRegions } from './commands/regions.ts';
 import { runScale, type ScaleOptions } from './commands/scale.ts';
-import { runScan } from './commands/scan.ts';
-import { runSizes } from './commands/sizes.ts';
 import { runSoak } from './commands/soak.ts';
-import { runSteady } from './commands/steady.ts';
 import { runTracing } from './commands/tracing.ts';
-import { runWatch } from './commands/watch.ts';
 import { runYcsb } from './commands/ycsb-run.ts';
-import { runCounters } from './profiling/counters.ts';
 import { type Language, languages } from './real-clients/install.ts';
 import { chosenRows, workloadNames } from './real-clients/workloads.ts';
 import { type RegionsFlags, regionRowNames } from './regions/options.ts';
-import { renderReport, runReport } from './report/report.ts';
-import { type Session, type SessionOptions, withSession } from './session.ts';
+import { type SessionOptions, withSession } from './session.ts';
 import { prepareCassandra } from './targets/cassandra-jars.ts';
 
 const wrongUsage = 2;
@@ -45,7 +35,7 @@ interface CommonFlags extends SessionOptions {
 }
 
 const program = new Command('npm run bench --')
-  .description('benchmark Kindred against etcd, Redis, Cassandra and a no-op baseline on this machine')
+  .description('benchmark Kindred against etcd, Cassandra and a no-op baseline on this machine')
   .showHelpAfterError('(run with --help for usage)')
   .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : wrongUsage));
 
@@ -111,76 +101,41 @@ common(
   );
 
 measuring(
-  'compare',
-  'compare Kindred with etcd and a no-op baseline on 12 keys (runs if there are only options; about 3 minutes)',
-  {
-    isDefault: true,
-  },
+  'ratios',
+  'compare gets and puts with a no-op baseline (runs if there are only options; 3 minutes)',
+  { isDefault: true },
 )
-  .option(
-    '--connections <count>',
-    'total connections for the unary rows, each with its own key',
-    count(300),
-    12,
-  )
-  .option('--streams <count>', 'calls in flight on each connection', count(100), 4)
-  .option('--only <text>', 'run only the rows whose name contains this text')
-  .option('--profile', 'profile one Kindred row: "put QUORUM 100 B, one node", or the row selected by --only')
-  .option(
-    '--check',
-    'compare the baseline ratios with bench/ratios.json, and exit with 1 if any dropped by more than 25%',
-  )
-  .option('--write-ratios', 'measure the baseline ratios and write bench/ratios.json')
-  .action(async (flags: CommonFlags & CompareFlags) => {
-    const times = timesOf(flags, { seconds: 1.2, warmUpMs: 500, rounds: 3 });
-    const { connections: workers, streams, only } = flags;
-    const options: CompareOptions = {
-      ...times,
-      lanes: workers,
-      streams,
-      chosen: (name) => only === undefined || name.includes(only),
-    };
-    const { check = false, writeRatios: write = false } = flags;
-    if (check || write) {
-      // A ratio from a single round is unreliable.
-      const enough = { ...times, rounds: flags.rounds ?? 5, windowMs: Math.max(600, times.windowMs) };
-      await withSession(flags, (session) => runRatios(session, { ...enough, check, write }));
-    } else if (flags.profile === true) {
-      await withSession({ ...flags, keep: true }, (session) => runProfile(session, options));
-    } else await withSession(flags, (session) => runCompare(session, options));
+  .option('--check', 'exit with 1 if a ratio is more than 25% below its value in bench/ratios.json', false)
+  .option('--write-ratios', 'write the ratios to bench/ratios.json', false)
+  .action((flags: CommonFlags & { check: boolean; writeRatios: boolean }) => {
+    const times = timesOf(flags, { seconds: 1.2, warmUpMs: 500, rounds: 5 });
+    // A ratio from a single round is unreliable.
+    const enough = { ...times, rounds: flags.rounds ?? 5, windowMs: Math.max(600, times.windowMs) };
+    const { check, writeRatios: write } = flags;
+    return withSession(flags, (session) => runRatios(session, { ...enough, check, write }));
   });
 
-interface CompareFlags {
-  readonly connections: number;
-  readonly streams: number;
-  readonly only?: string;
-  readonly profile?: boolean;
-  readonly check?: boolean;
-  readonly writeRatios?: boolean;
-}
-
-measuring(
-  'peers',
-  'compare Pipeline with etcd (unary and 64-key Txn) and Redis at high concurrency (3 minutes)',
-)
-  .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
-  .action((flags: PeersFlags) => withSession(flags, (session) => runPeers(session, peersOptions(flags))));
-
-interface PeersFlags extends CommonFlags {
-  readonly valueBytes: number;
-}
-
-function peersOptions(flags: PeersFlags): PeersOptions {
-  const times = timesOf(flags, { seconds: 1.5, warmUpMs: 500, rounds: 5 });
-  return { ...times, valueBytes: flags.valueBytes };
-}
+common(program.command('profile').description('record a CPU profile of one node under load (2 minutes)'))
+  .addOption(
+    new Option('--workload <name>', 'the load to send')
+      .choices(Object.keys(basicLoads))
+      .default('put QUORUM'),
+  )
+  .option('--keys <count>', 'number of keys to load first', count(50_000_000), 10_000)
+  .option('--seconds <number>', 'length of the measurement window', seconds)
+  .option('--quick', 'skip the long warm-up, for a rough result')
+  .action((flags: CommonFlags & { workload: string; keys: number }) => {
+    const spec = { ...(basicLoads[flags.workload] as LoadSpec), keys: flags.keys };
+    const times = timesOf(flags, { seconds: 10, warmUpMs: 3_000, rounds: 1 });
+    return withSession({ ...flags, keep: true }, (session) => runProfile(session, spec, times));
+  });
 
 measuring(
   'cassandra',
-  'like peers, but against three Cassandra nodes; needs JDK 17, plus Maven and network access on the first run (4 minutes)',
+  'compare Kindred with Cassandra and etcd at high concurrency; needs JDK 17, plus Maven and network access on the first run (4 minutes)',
 )
   .option('--value-bytes <count>', 'value size', count(1_000_000), 100)
-  .action(async (flags: PeersFlags) => {
+  .action(async (flags: CommonFlags & { valueBytes: number }) => {
     try {
       await prepareCassandra();
     } catch (error) {
@@ -188,33 +143,9 @@ measuring(
       process.exitCode = 1;
       return;
     }
-    await withSession(flags, (session) => runCassandra(session, peersOptions(flags)));
+    const times = timesOf(flags, { seconds: 1.5, warmUpMs: 500, rounds: 5 });
+    await withSession(flags, (session) => runCassandra(session, { ...times, valueBytes: flags.valueBytes }));
   });
-
-measuring('counters', 'compare increments with puts, and measure one hot counter (2 minutes)').action(
-  (flags: CommonFlags) =>
-    withSession(flags, (session) =>
-      runCounters(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
-    ),
-);
-
-measuring(
-  'linearizable',
-  'compare conditional writes, puts, gets and a counter in linearizable buckets with etcd (3 minutes)',
-).action((flags: CommonFlags) =>
-  withSession(flags, (session) =>
-    runLinearizable(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
-  ),
-);
-
-measuring(
-  'watch',
-  'measure the cost of watches on puts, the notification delay, and clients that stop reading (4 minutes)',
-).action((flags: CommonFlags) =>
-  withSession(flags, (session) =>
-    runWatch(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
-  ),
-);
 
 measuring('tracing', 'compare tracing 1% and 100% of requests with no tracing (4 minutes)')
   .addOption(new Option('--client <name>', 'client library').choices(languages).default('go'))
@@ -222,15 +153,6 @@ measuring('tracing', 'compare tracing 1% and 100% of requests with no tracing (4
     const times = timesOf(flags, { seconds: 5, warmUpMs: 15_000, rounds: 10 });
     return withSession(flags, (session) => runTracing(session, { ...times, client: flags.client }));
   });
-
-measuring(
-  'hot-key',
-  'measure 1,000 clients reading one key, and the effect on other keys (2 minutes)',
-).action((flags: CommonFlags) =>
-  withSession(flags, (session) =>
-    runHotKey(session, timesOf(flags, { seconds: 3, warmUpMs: 1_000, rounds: 5 })),
-  ),
-);
 
 measuring('http', 'compare the CPU time of a get over HTTP and over gRPC (4 minutes)').action(
   (flags: CommonFlags) =>
@@ -256,15 +178,6 @@ measuring('latency', 'measure open-loop latency at fixed rates, with and without
       return runLatency(session, { warmUpMs, windowMs, shares });
     }),
   );
-
-measuring(
-  'steady',
-  'compare p99 with etcd at the same rate, and during repair and compaction (4 minutes)',
-).action((flags: CommonFlags) =>
-  withSession(flags, (session) =>
-    runSteady(session, timesOf(flags, { seconds: 3, warmUpMs: 700, rounds: 5 })),
-  ),
-);
 
 measuring('earlier', 'compare gets and puts with each earlier release, in ten rounds (6 minutes)')
   .option('--commits <list>', 'compare with these commits instead', (text) => text.split(','), [
@@ -304,55 +217,6 @@ measuring('ycsb', 'run YCSB A, B, C, D and F on Kindred and etcd (2 minutes)')
     }),
   );
 
-measuring('sizes', 'compare both engines with etcd for values from 100 B to 100 KiB (7 minutes)')
-  .option('--value-bytes <list>', 'value sizes', list(1_000_000), usualValueBytes)
-  .action((flags: CommonFlags & { valueBytes: number[] }) =>
-    withSession(flags, (session) =>
-      runSizes(session, {
-        ...timesOf(flags, { seconds: 3, warmUpMs: 500, rounds: 3 }),
-        valueBytes: flags.valueBytes,
-      }),
-    ),
-  );
-
-measuring('matrix', 'measure combinations of value size, level, durability and key count (10 minutes)')
-  .option('--value-bytes <list>', 'value sizes', list(1_000_000), usualValueBytes)
-  .option(
-    '--keys <list>',
-    'key counts, with 100-byte values (10000000 adds 10 minutes)',
-    list(50_000_000),
-    [10_000, 1_000_000],
-  )
-  .action((flags: CommonFlags & { valueBytes: number[]; keys: number[] }) =>
-    withSession(flags, (session) => {
-      const { valueBytes, keys } = flags;
-      return runMatrix(session, {
-        ...timesOf(flags, { seconds: 1.2, warmUpMs: 400, rounds: 3 }),
-        valueBytes,
-        keys,
-      });
-    }),
-  );
-
-measuring('scan', 'compare scans with direct engine iteration, and measure gets during a scan (2 minutes)')
-  .option('--keys <count>', 'number of keys to load first', count(50_000_000), 200_000)
-  .action((flags: CommonFlags & { keys: number }) =>
-    withSession(flags, (session) =>
-      runScan(session, { ...timesOf(flags, { seconds: 3, warmUpMs: 500, rounds: 5 }), keys: flags.keys }),
-    ),
-  );
-
-common(
-  program
-    .command('overload')
-    .description('measure overload, recovery, and a client that stops reading (4 minutes)'),
-)
-  .option('--times <count>', 'offered load as a multiple of peak throughput', count(100), 5)
-  .option('--seconds <count>', 'duration of the overload', count(3600), 60)
-  .action((flags: SessionOptions & { times: number; seconds: number }) =>
-    withSession(flags, (session) => runOverload(session, { times: flags.times, seconds: flags.seconds })),
-  );
-
 common(
   program
     .command('scale')
@@ -385,41 +249,7 @@ common(
     ),
   );
 
-common(
-  program
-    .command('clients')
-    .description(
-      'compare the client libraries and their pipelines with plain gRPC stubs (about 1 minute per client)',
-    ),
-)
-  .addOption(
-    new Option('--client <name...>', 'measure only these clients; run clients/*/run/setup for each one first')
-      .choices([...clientNames])
-      .default([...clientNames]),
-  )
-  .option('--rounds <count>', 'number of rounds to take the median of', count(100), 1)
-  .option('--seconds <number>', 'duration of each measurement', seconds, 5)
-  .action((flags: SessionOptions & { client: ClientName[]; rounds: number; seconds: number }) =>
-    withSession(flags, (session) =>
-      runClients(session, { names: flags.client, rounds: flags.rounds, seconds: flags.seconds }),
-    ),
-  );
-
-common(
-  program
-    .command('report')
-    .description(
-      'run compare, peers, latency, ycsb and matrix in a given time, then write bench/results/report.md',
-    ),
-)
-  .option('--minutes <count>', 'total time limit', count(600), 15)
-  .option('--render', 'write the report from the newest results of every command, without measuring')
-  .action(async (flags: SessionOptions & { minutes: number; render?: boolean }) => {
-    if (flags.render === true) await renderReport();
-    else await withSession(flags, (session: Session) => runReport(session, { minutes: flags.minutes }));
-  });
-
-// Options without a command belong to `compare`, so that scripts that pass them keep working.
+// Options without a command belong to `ratios`, as in `--quick --check`.
 await program.parseAsync(process.argv.length > 2 ? process.argv : [...process.argv, 'headline']);
 
 function measuring(name: string, description: string, options: { isDefault?: boolean } = {}): Command {

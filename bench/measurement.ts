@@ -1,5 +1,3 @@
-import { LatencyHistogram } from '../src/cli/client/load-run.ts';
-
 /** Only operations that complete within the window count. The bounds are Unix milliseconds, so that all processes agree. */
 export interface Window {
   readonly fromMs: number;
@@ -46,36 +44,4 @@ export function measurementOf<Seen extends Samples>(
 /** Returns monotonic Unix time in milliseconds, with microsecond precision. */
 export function epochMs(): number {
   return performance.timeOrigin + performance.now();
-}
-
-/** Collects the latencies of one window. */
-export class Recorder {
-  readonly #window: Window;
-  readonly #latencies = new LatencyHistogram();
-  #failures = 0;
-  #firstFailure: string | undefined;
-
-  constructor(window: Window) {
-    this.#window = window;
-  }
-
-  succeeded(endedMs: number, tookMs: number): void {
-    if (endedMs >= this.#window.fromMs && endedMs < this.#window.untilMs) this.#latencies.add(tookMs);
-  }
-
-  failed(why: string): void {
-    this.#failures++;
-    this.#firstFailure ??= why;
-  }
-
-  samples(): Samples {
-    return {
-      operations: this.#latencies.count,
-      failures: this.#failures,
-      firstFailure: this.#firstFailure,
-      p50Ms: this.#latencies.quantileMs(0.5),
-      p99Ms: this.#latencies.quantileMs(0.99),
-      p999Ms: this.#latencies.quantileMs(0.999),
-    };
-  }
 }

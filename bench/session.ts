@@ -1,48 +1,28 @@
 /** State shared by all benchmark commands: a temporary directory, servers that start on demand, and saved results. */
 
 import { execFile } from 'node:child_process';
-import { readdirSync, rmSync } from 'node:fs';
-import { mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
+import { rmSync } from 'node:fs';
+import { mkdir, mkdtemp, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { EngineKind } from '../src/storage/engine.ts';
-import { h2loadVersion } from './load/unary-driver.ts';
 import { warmUp } from './load/warm-up.ts';
 import { inspectMachine, type Machine } from './machine.ts';
 import { cassandraVersion } from './targets/cassandra-jars.ts';
 import { type Cluster, stopCluster } from './targets/cluster.ts';
-import { startBareStore } from './targets/cluster-bare-store.ts';
 import { startCassandra } from './targets/cluster-cassandra.ts';
 import { etcdVersion, startEtcd } from './targets/cluster-etcd.ts';
 import { startKindred } from './targets/cluster-kindred.ts';
-import { redisVersion, startRedis } from './targets/cluster-redis.ts';
 import { startNoOp } from './targets/no-op.ts';
 
-/**
- * The systems under test. `kindred` uses the session's engine, while `kindred-lsm` and `kindred-btree` use a fixed one.
- * `kindred-linearizable` adds a linearizable bucket. `bare` is a no-op grpc-js server, and `bare-store` is a minimal quorum store.
- */
-export type SystemName =
-  | 'kindred'
-  | 'kindred-lsm'
-  | 'kindred-btree'
-  | 'kindred-linearizable'
-  | 'bare'
-  | 'bare-store'
-  | 'etcd'
-  | 'redis'
-  | 'cassandra';
+/** The systems under test. `bare` is a no-op grpc-js server. */
+export type SystemName = 'kindred' | 'bare' | 'etcd' | 'cassandra';
 
 /** Display names. */
 export const systemNames: Readonly<Record<SystemName, string>> = {
   kindred: 'Kindred',
-  'kindred-lsm': 'Kindred, lsm',
-  'kindred-btree': 'Kindred, btree',
-  'kindred-linearizable': 'Kindred',
   bare: 'grpc-js',
-  'bare-store': 'bare store',
   etcd: 'etcd',
-  redis: 'Redis',
   cassandra: 'Cassandra',
 };
 
@@ -58,15 +38,11 @@ export interface SessionOptions {
 /** The versions of external software, or `undefined` for any that is not installed. */
 export interface Versions {
   readonly etcd: string | undefined;
-  readonly redis: string | undefined;
   readonly cassandra: string | undefined;
   readonly h2load: string | undefined;
 }
 
-/** The bucket of `kindred-linearizable`. */
-export const linearizableBucket = 'agreed';
-
-export const resultsDirectory: string = join(import.meta.dirname, 'results');
+const resultsDirectory: string = join(import.meta.dirname, 'results');
 
 export class Session {
   readonly directory: string;
@@ -91,12 +67,12 @@ export class Session {
   }
 
   /**
-   * Returns a system's three-node cluster (one server for Redis and `bare`), starting it on first use. Returns `undefined` if the
+   * Returns a system's three-node cluster (one server for `bare`), starting it on first use. Returns `undefined` if the
    * system is not installed.
    */
   async cluster(system: SystemName): Promise<Cluster | undefined> {
-    const { etcd, redis, cassandra } = this.versions;
-    const optional: Partial<Record<SystemName, string | undefined>> = { etcd, redis, cassandra };
+    const { etcd, cassandra } = this.versions;
+    const optional: Partial<Record<SystemName, string | undefined>> = { etcd, cassandra };
     if (system in optional && optional[system] === undefined) return undefined;
     return this.#started(system, () => this.#start(system));
   }
@@ -111,10 +87,10 @@ export class Session {
   }
 
   /** Runs load until V8 has compiled the hot code, unless `--quick` is set. Returns the same cluster. */
-  async warm(cluster: Cluster, bucket?: string): Promise<Cluster> {
+  async warm(cluster: Cluster): Promise<Cluster> {
     if (this.#quick) return cluster;
     notify("warming up until Kindred's CPU time per operation stops falling");
-    await warmUp(cluster, ({ cpuMicros = Number.NaN }) => notify(`  ${cpuMicros.toFixed(0)} us`), bucket);
+    await warmUp(cluster, ({ cpuMicros = Number.NaN }) => notify(`  ${cpuMicros.toFixed(0)} us`));
     return cluster;
   }
 
@@ -134,7 +110,7 @@ export class Session {
   }
 
   /** Saves results as JSON and prints the path, which it also returns. */
-  async keepResults(kind: ResultKind, results: object): Promise<string> {
+  async keepResults(kind: string, results: object): Promise<string> {
     await mkdir(resultsDirectory, { recursive: true });
     const at = new Date().toISOString();
     const path = join(resultsDirectory, `${kind}-${at.replaceAll(':', '-')}.json`);
@@ -159,22 +135,10 @@ export class Session {
     switch (system) {
       case 'kindred':
         return this.warm(await startKindred({ directory, engine: this.engine }));
-      case 'kindred-lsm':
-        return this.warm(await startKindred({ directory, engine: 'lsm' }));
-      case 'kindred-btree':
-        return this.warm(await startKindred({ directory, engine: 'btree' }));
-      case 'kindred-linearizable': {
-        const buckets = [{ name: linearizableBucket, conflict_policy: 'linearizable' }];
-        return this.warm(await startKindred({ directory, engine: this.engine, buckets }), linearizableBucket);
-      }
       case 'bare':
         return startNoOp({ directory: this.directory });
-      case 'bare-store':
-        return startBareStore({ directory });
       case 'etcd':
         return startEtcd({ directory });
-      case 'redis':
-        return startRedis({ directory });
       case 'cassandra':
         return startCassandra({ directory });
     }
@@ -195,13 +159,12 @@ export async function withSession(
   // Exiting kills all child processes.
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     process.once(signal, () => process.exit(130));
-  const [machine, etcd, redis, h2load] = await Promise.all([
+  const [machine, etcd, h2load] = await Promise.all([
     inspectMachine(directory),
     etcdVersion(),
-    redisVersion(),
     h2loadVersion(),
   ]);
-  const versions = { etcd, redis, cassandra: cassandraVersion(), h2load };
+  const versions = { etcd, cassandra: cassandraVersion(), h2load };
   const session = new Session({
     directory,
     engine: options.engine,
@@ -222,62 +185,8 @@ export async function withSession(
   }
 }
 
-/** One kind for each benchmark command. */
-export const resultKinds = [
-  'headline',
-  'soak',
-  'compare',
-  'peers',
-  'latency',
-  'ycsb',
-  'matrix',
-  'sizes',
-  'overload',
-  'scale',
-  'cluster-scale',
-  'scan',
-  'nodes',
-  'clients',
-  'cassandra',
-  'counters',
-  'linearizable',
-  'watch',
-  'tracing',
-  'hot-key',
-  'steady',
-  'earlier',
-  'ratios',
-  'regions',
-] as const;
-export type ResultKind = (typeof resultKinds)[number];
-
-/** The fields common to all saved results. */
-export interface ResultHead {
-  readonly at: string;
-  readonly commit: string | undefined;
-  readonly machine: Machine;
-  readonly versions: Versions;
-  readonly engine: string;
-}
-
-/** Returns the latest results of one kind, or `undefined` if there are none. */
-export async function newestResults<Results>(kind: ResultKind): Promise<(ResultHead & Results) | undefined> {
-  let names: readonly string[];
-  try {
-    names = readdirSync(resultsDirectory);
-  } catch {
-    return undefined;
-  }
-  const newest = names
-    .filter((name) => name.startsWith(`${kind}-`))
-    .sort()
-    .at(-1);
-  if (newest === undefined) return undefined;
-  return JSON.parse(await readFile(join(resultsDirectory, newest), 'utf8'));
-}
-
 /** Describes the machine in one or two lines. */
-export function describe(machine: Machine): string {
+function describe(machine: Machine): string {
   const { cpu, cores, memoryGiB, kernel, node, syncMicros, coresBusyBefore, diskWarning } = machine;
   const busy =
     coresBusyBefore > cores / 10
@@ -287,6 +196,16 @@ export function describe(machine: Machine): string {
     `${cpu}, ${cores} cores, ${memoryGiB} GiB, ${kernel}, Node ${node}; 4 KiB and fdatasync: ${syncMicros} us${busy}`,
     ...(diskWarning === undefined ? [] : [diskWarning]),
   ].join('\n');
+}
+
+/** Returns `undefined` if h2load is not installed. */
+async function h2loadVersion(): Promise<string | undefined> {
+  try {
+    const { stdout } = await promisify(execFile)('h2load', ['--version']);
+    return /nghttp2\/(\S+)/.exec(stdout)?.[1] ?? 'of an unknown version';
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns the current commit, with `-dirty` if there are local changes, or `undefined` outside a repository. */

@@ -10,7 +10,6 @@ import { columnTable } from '../report/table.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
 import { startKindred } from '../targets/cluster-kindred.ts';
-import { hotKeyLoad } from './hot-key.ts';
 import { type LoadFigures, type LoadSpec, load, plainLoad } from './load.ts';
 
 export interface EarlierOptions extends InterleavedOptions {
@@ -30,6 +29,14 @@ const get: LoadSpec = {
   target: 'kindred',
   connections: 12,
   arrivals: { kind: 'closed', inFlight: 4 },
+};
+/** This load has a different value size, so that it gets a separate key. */
+const hotKeyLoad: LoadSpec = {
+  ...get,
+  connections: 100,
+  arrivals: { kind: 'closed', inFlight: 10 },
+  keys: 1,
+  valueBytes: 101,
 };
 const loads: Readonly<Record<string, LoadSpec>> = {
   'get QUORUM': get,

@@ -74,8 +74,8 @@ export const unaryGet: Series = {
   name: 'get QUORUM',
   spec: { ...plainLoad, target: 'kindred', connections },
 };
-export const etcdPut: Series = { system: 'etcd', name: 'put', spec: { ...unaryPut.spec, target: 'etcd' } };
-export const etcdGet: Series = {
+const etcdPut: Series = { system: 'etcd', name: 'put', spec: { ...unaryPut.spec, target: 'etcd' } };
+const etcdGet: Series = {
   system: 'etcd',
   name: 'get linearizable',
   spec: { ...unaryGet.spec, target: 'etcd' },

@@ -1,4 +1,4 @@
-/** Runs the built-in load generator against a cluster, and samples the servers' CPU time and memory. */
+/** Runs the built-in load generator against a cluster, and samples the servers' CPU time. */
 
 import { ConsistencyLevel, Durability } from '../../src/gen/kindred/v1/types.ts';
 import { type Driver, startDriver } from '../load/driver.ts';
@@ -14,10 +14,7 @@ export interface LoadTimes {
   readonly windowMs: number;
 }
 
-export interface LoadFigures extends LoadSamples, Measurement {
-  /** The resident memory of each server at the end of the window. */
-  readonly residentBytes: readonly number[];
-}
+export type LoadFigures = LoadSamples & Measurement;
 
 /** The base for other loads: etcd's guarantees, 100-byte values and uniformly chosen keys. */
 export const plainLoad: Omit<LoadSpec, 'target' | 'arrivals' | 'connections'> = {
@@ -51,10 +48,7 @@ export async function loadTogether(
   const samples = await Promise.all(drivers.map((driver) => driver.run(window)));
   const cpuNow = await cpu;
   for (const server of cluster.processes) server.assertRunning();
-  return samples.map((each) => ({
-    ...measurementOf(each, cpuNow, times.windowMs),
-    residentBytes: residentBytes(cluster),
-  }));
+  return samples.map((each) => measurementOf(each, cpuNow, times.windowMs));
 }
 
 function openDriver(
@@ -63,10 +57,6 @@ function openDriver(
 ): Promise<Driver<LoadSamples>> {
   const job: LoadJob = { ...spec, kind: 'load', endpoints: cluster.endpoints };
   return cluster.driver === undefined ? startDriver(job) : cluster.driver.open(job);
-}
-
-export function residentBytes(cluster: Cluster): readonly number[] {
-  return cluster.processes.map((server) => server.memory()?.residentBytes ?? 0);
 }
 
 export interface FillSpec extends Pick<LoadSpec, 'target' | 'keys' | 'valueBytes' | 'bucket'> {

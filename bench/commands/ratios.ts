@@ -39,7 +39,7 @@ const pipelined = {
 
 const floor: LoadSpec = { ...unary, target: 'bare', connections: 4 };
 /** Puts are compared only by CPU time, because their throughput depends on the disk. */
-const rows: Readonly<Record<string, LoadSpec>> = {
+export const basicLoads: Readonly<Record<string, LoadSpec>> = {
   'no-op': { ...unary, target: 'no-op' },
   'get ONE': { ...unary, target: 'kindred', readLevel: one },
   'get QUORUM': { ...unary, target: 'kindred' },
@@ -132,7 +132,7 @@ async function addRounds(
 ): Promise<void> {
   const [kindred, bare] = [await session.kindred(), await session.cluster('bare')];
   if (bare === undefined) throw new Error('the baseline server is always available');
-  for (const spec of Object.values(rows)) {
+  for (const spec of Object.values(basicLoads)) {
     await fillOnce(kindred, spec);
     if (into.prime) await load(kindred, spec, { ...options, windowMs: primeMs });
   }
@@ -163,7 +163,7 @@ async function oneRound(
   const ratios: Record<string, number> = {};
   const under = await load(bare, floor, options);
   let good = under.operations > 0;
-  for (const [name, spec] of Object.entries(rows)) {
+  for (const [name, spec] of Object.entries(basicLoads)) {
     const figures = await load(kindred, spec, options);
     good &&= figures.operations > 0 && figures.failures <= figures.operations * failedShareMax;
     const wrong = Object.keys(figures.failuresByCode).filter((code) => code !== rejectedCode);

@@ -125,8 +125,7 @@ export async function runScale(session: Session, options: ScaleOptions): Promise
       ]),
     ),
   );
-  // The report shows the results for one node.
-  await session.keepResults(nodes === 1 ? 'scale' : 'cluster-scale', { options, points });
+  await session.keepResults('scale', { options, points });
   return points.some(({ failures }) => failures > 0) ? 1 : 0;
 }
 

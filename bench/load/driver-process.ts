@@ -6,24 +6,23 @@
 import type { Window } from '../measurement.ts';
 import { prepareLoad } from './load-generator.ts';
 import type { LoadJob } from './load-job.ts';
-import { prepareUnary, type UnaryJob } from './unary-client.ts';
 
-async function work(job: LoadJob | UnaryJob): Promise<void> {
-  const run = job.kind === 'load' ? await prepareLoad(job) : prepareUnary(job);
+async function work(job: LoadJob): Promise<void> {
+  const run = await prepareLoad(job);
   const reported = new Promise<{ readonly window: Window }>((resolve) => process.once('message', resolve));
   process.send?.('ready');
   process.send?.(await run((await reported).window));
 }
 
 process.once('disconnect', () => process.exit());
-process.once('message', (job: LoadJob | UnaryJob) => {
+process.once('message', (job: LoadJob) => {
   work(job)
     .catch((error: unknown) => {
       process.stderr.write(`${(error as Error).stack}\n`);
       process.exitCode = 1;
     })
     .finally(() => {
-      // grpc-js channels would keep the process alive. Disconnecting first flushes the messages to the parent.
+      // The IPC channel would keep the process alive. Disconnecting flushes the messages to the parent.
       if (process.connected) process.disconnect();
     });
 });

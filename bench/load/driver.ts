@@ -5,7 +5,6 @@ import { join } from 'node:path';
 import type { Samples, Window } from '../measurement.ts';
 import { endWithThisProcess } from '../targets/child-processes.ts';
 import type { LoadJob, LoadSamples } from './load-job.ts';
-import type { UnaryJob } from './unary-client.ts';
 
 const driverPath = join(import.meta.dirname, 'driver-process.ts');
 
@@ -16,31 +15,29 @@ export interface Driver<Seen extends Samples> {
 }
 
 /** Resolves when the process is ready. Rejects if it exits, in which case the reason is on stderr. */
-export async function startDriver<Job extends LoadJob | UnaryJob>(
-  job: Job,
-): Promise<Driver<Job extends LoadJob ? LoadSamples : Samples>> {
+export async function startDriver(job: LoadJob): Promise<Driver<LoadSamples>> {
   // `advanced` serialization preserves byte arrays.
   const child = fork(driverPath, {
     serialization: 'advanced',
     stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
   });
   endWithThisProcess(child);
-  const ready = nextMessage(child, job);
+  const ready = nextMessage(child);
   child.send(job);
   await ready;
   return {
     run(window) {
-      const samples = nextMessage(child, job);
+      const samples = nextMessage(child);
       child.send({ window });
-      return samples as Promise<Job extends LoadJob ? LoadSamples : Samples>;
+      return samples as Promise<LoadSamples>;
     },
   };
 }
 
-function nextMessage(child: ChildProcess, job: LoadJob | UnaryJob): Promise<unknown> {
+function nextMessage(child: ChildProcess): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const ended = (code: number | null, signal: string | null): void => {
-      reject(new Error(`the ${job.kind} driver exited with ${signal ?? `exit code ${code}`}`));
+      reject(new Error(`the load driver exited with ${signal ?? `exit code ${code}`}`));
     };
     child.once('exit', ended);
     child.once('error', reject);

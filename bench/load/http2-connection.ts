@@ -133,11 +133,6 @@ export class Http2Connection {
     if (this.#unsent.length === 1 || this.#sendWindow > 0) this.#pump();
   }
 
-  /** Stops reading, so that the server's responses back up in the socket buffers. */
-  stopReading(): void {
-    this.#socket.pause();
-  }
-
   close(): void {
     this.#socket.destroy();
   }

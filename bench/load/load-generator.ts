@@ -7,12 +7,9 @@ import { LatencyHistogram } from '../../src/cli/client/load-run.ts';
 import { kindChooser, type OperationKind } from '../commands/ycsb.ts';
 import { epochMs, type Window } from '../measurement.ts';
 import type { SlowRequest } from '../profiling/slow-causes.ts';
-import { openCompareAndSetWorker } from './compare-and-set-worker.ts';
 import { type KeyChooser, keyChooser, seededRandom } from './key-chooser.ts';
-import { leaderOf, openLeaderWorker } from './leader-worker.ts';
-import { type LoadJob, type LoadSamples, type LoadSecond, txnOperations } from './load-job.ts';
+import { type LoadJob, type LoadSamples, txnOperations } from './load-job.ts';
 import { openPipelineWorker } from './pipeline-worker.ts';
-import { openRedisWorker } from './redis-worker.ts';
 import { openUnaryWorker } from './unary-worker.ts';
 import type { Worker } from './worker.ts';
 
@@ -28,11 +25,10 @@ const seed = 20_071_014;
 export async function prepareLoad(
   job: LoadJob,
 ): Promise<(window: Window | undefined) => Promise<LoadSamples>> {
-  const leader = job.toLeader === true ? await leaderOf(job) : undefined;
   const workers = await Promise.all(
     Array.from({ length: job.connections }, (_, index) => {
       const endpoint = job.endpoints[index % job.endpoints.length] as string;
-      return leader === undefined ? openWorker(endpoint, job) : openLeaderWorker(job, leader);
+      return openWorker(endpoint, job);
     }),
   );
   return async (window) => {
@@ -46,13 +42,10 @@ export async function prepareLoad(
   };
 }
 
-export function openWorker(endpoint: string, job: LoadJob): Promise<Worker> {
-  if (job.writes === 'compare and set') return openCompareAndSetWorker(endpoint, job);
+function openWorker(endpoint: string, job: LoadJob): Promise<Worker> {
   switch (job.target) {
     case 'kindred-pipeline':
       return openPipelineWorker(endpoint, job);
-    case 'redis':
-      return openRedisWorker(endpoint, job);
     case 'kindred':
     case 'etcd':
     case 'etcd-txn':
@@ -87,7 +80,6 @@ class LoadGenerator {
   readonly #all = new LatencyHistogram();
   readonly #byKind = new Map<OperationKind, LatencyHistogram>();
   readonly #sendLag = new LatencyHistogram();
-  readonly #seconds: { latencies: LatencyHistogram; failures: number }[] = [];
   readonly #failures: Record<string, number> = {};
   readonly #messages: Record<string, string> = {};
   /** Every request in the window, if the job reports the slowest ones. */
@@ -114,9 +106,8 @@ class LoadGenerator {
     this.#nextKind = kindChooser(job.mix, this.#random);
     this.#keys = keyChooser(job.mix.distribution, job.keys, this.#random);
     this.#perCall = job.target === 'etcd-txn' ? txnOperations : 1;
-    this.#nextNewKey =
-      job.arrivals.kind === 'each-once' ? (job.arrivals.from ?? 0) : (job.newKeysFrom ?? job.keys);
-    this.#insertedUpTo = job.newKeysFrom ?? job.keys;
+    this.#nextNewKey = job.arrivals.kind === 'each-once' ? (job.arrivals.from ?? 0) : job.keys;
+    this.#insertedUpTo = job.keys;
   }
 
   async run(): Promise<LoadSamples> {
@@ -251,13 +242,10 @@ class LoadGenerator {
     const tookMs = nowMs - dueMs;
     // Include failed inserts, or no later key would ever be read. Reads of that key also fail, and both failures are counted.
     if (kind === 'insert') this.#inserted(key);
-    const second = this.#secondOf(nowMs);
     if (failure !== undefined) {
       this.#failures[failure] = (this.#failures[failure] ?? 0) + 1;
-      if (second !== undefined) second.failures++;
       return;
     }
-    second?.latencies.add(tookMs);
     // An open loop counts operations by scheduled start, which includes those that a stall delayed past the window.
     if (!this.#counts(this.#job.arrivals.kind === 'open' ? dueMs : nowMs)) return;
     this.#operations += this.#perCall;
@@ -276,15 +264,6 @@ class LoadGenerator {
 
   #counts(atMs: number): boolean {
     return atMs >= this.#window.fromMs && atMs < this.#window.untilMs;
-  }
-
-  #secondOf(nowMs: number): { latencies: LatencyHistogram; failures: number } | undefined {
-    if (!this.#counts(nowMs)) return undefined;
-    const index = Math.floor((nowMs - this.#window.fromMs) / 1000);
-    while (this.#seconds.length <= index) {
-      this.#seconds.push({ latencies: new LatencyHistogram(), failures: 0 });
-    }
-    return this.#seconds[index];
   }
 
   #samples(cpuMicros: number): LoadSamples {
@@ -314,13 +293,6 @@ class LoadGenerator {
       shed: this.#shed,
       sendLagP99Ms: this.#sendLag.quantileMs(0.99),
       generatorCpuMicros: this.#operations === 0 ? 0 : cpuMicros / this.#operations,
-      seconds: this.#seconds.map(
-        ({ latencies, failures: failed }): LoadSecond => ({
-          operations: latencies.count * this.#perCall,
-          failures: failed,
-          p99Ms: latencies.quantileMs(0.99),
-        }),
-      ),
       slowest: this.#slowest(),
     };
   }

@@ -17,8 +17,6 @@ export type Target =
   | 'etcd'
   /** Transactions of `txnOperations` keys. Each key counts as one operation. */
   | 'etcd-txn'
-  /** SET and GET, pipelined. */
-  | 'redis'
   /** Prepared INSERT and SELECT statements, sent by Cassandra's Java driver. */
   | 'cassandra';
 
@@ -56,28 +54,14 @@ export interface LoadJob {
   readonly readLevel: ConsistencyLevel;
   readonly writeLevel: ConsistencyLevel;
   readonly durability: Durability;
-  /**
-   * The kind of Kindred write. Defaults to puts. Counters reject puts, so give them a distinct `valueBytes` to get separate keys.
-   */
-  readonly writes?: 'puts' | 'increments' | 'increments with request ids' | 'compare and set';
   /** The Kindred bucket, if not the default one. */
   readonly bucket?: string;
-  /** Sends each call to the key's leader. By default, each connection goes to a fixed node, which forwards the calls. */
-  readonly toLeader?: boolean;
-  /** The index of the first key to insert. Defaults to `keys`, so every load inserts the same keys. */
-  readonly newKeysFrom?: number;
   /** Determines the sequence of keys. By default, every load uses the same sequence. */
   readonly seed?: number;
   /** Deadline of each call. */
   readonly timeoutMs?: number;
   /** The fraction of the window's slowest operations to report individually. Defaults to none. */
   readonly slowestShare?: number;
-}
-
-export interface LoadSecond {
-  readonly operations: number;
-  readonly failures: number;
-  readonly p99Ms: number;
 }
 
 export interface LoadSamples extends Samples {
@@ -96,8 +80,6 @@ export interface LoadSamples extends Samples {
   readonly sendLagP99Ms: number;
   /** The generator's CPU time per operation. */
   readonly generatorCpuMicros: number;
-  /** Per-second results from the start of the window, by completion time. */
-  readonly seconds: readonly LoadSecond[];
   /** Sorted slowest first. See `LoadJob.slowestShare`. */
   readonly slowest: readonly SlowRequest[];
 }

@@ -20,12 +20,11 @@ import {
   writeVarint,
 } from './worker.ts';
 
-// Fields of kindred.v1: PipelineRequest.operations, Operation.id, .get, .put and .update, PutRequest.context.
+// Fields of kindred.v1: PipelineRequest.operations, Operation.id, .get and .put, PutRequest.context.
 const operationsTag = (1 << 3) | 2;
 const idTag = 1 << 3;
 const getTag = (2 << 3) | 2;
 const putTag = (3 << 3) | 2;
-const updateTag = (7 << 3) | 2;
 const contextTag = (3 << 3) | 2;
 // OperationResult.id, .status and .get.
 const resultsTag = (1 << 3) | 2;
@@ -53,7 +52,6 @@ class PipelineWorker implements Worker {
   readonly #read: RequestTemplate;
   readonly #write: RequestTemplate;
   readonly #valueBytes: number;
-  readonly #writeTag: number;
   readonly #pending = new Map<number, Pending>();
   #nextId = 1;
   #operations: Buffer[] = [];
@@ -64,7 +62,6 @@ class PipelineWorker implements Worker {
   constructor(connection: Http2Connection, endpoint: string, job: LoadJob) {
     this.#connection = connection;
     this.#valueBytes = job.valueBytes;
-    this.#writeTag = (job.writes ?? 'puts') === 'puts' ? putTag : updateTag;
     const { read, write } = templatesOf(job, (request) => request);
     this.#read = read;
     this.#write = write;
@@ -88,16 +85,12 @@ class PipelineWorker implements Worker {
 
   send(kind: Parameters<Worker['send']>[0], key: number, done: Done): void {
     if (kind === 'read') this.#operation(getTag, this.#read, key, done);
-    else if (kind !== 'readModifyWrite') this.#operation(this.#writeTag, this.#write, key, done);
+    else if (kind !== 'readModifyWrite') this.#operation(putTag, this.#write, key, done);
     else {
       this.#operation(getTag, this.#read, key, done, (result) => {
-        this.#operation(this.#writeTag, this.#write, key, done, undefined, contextOf(result));
+        this.#operation(putTag, this.#write, key, done, undefined, contextOf(result));
       });
     }
-  }
-
-  stopReading(): void {
-    this.#connection.stopReading();
   }
 
   close(): void {

@@ -13,7 +13,6 @@ const placeholderBytes = Buffer.from(keyPlaceholder);
 /** Values are slices of an incompressible pool, so they differ without the cost of generating random data. */
 const poolBytes = 4 * 1024 * 1024;
 const pool = randomBytes(poolBytes);
-export const requestIdBytes = 16;
 
 /** Returns the name of key number `key` in the range for this value size. */
 export function keyName(valueBytes: number, key: number): string {
@@ -58,8 +57,6 @@ export class RequestTemplate {
     if (this.#valueBytes > 0) {
       const from = Math.floor(Math.random() * (poolBytes - this.#valueBytes));
       pool.copy(target, at + this.#valueAt, from, from + this.#valueBytes);
-      // The pool has too few offsets to keep request IDs unique.
-      if (this.#valueBytes === requestIdBytes) target.writeDoubleLE(Math.random(), at + this.#valueAt);
     }
   }
 }

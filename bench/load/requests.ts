@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { BinaryWriter } from '@bufbuild/protobuf/wire';
-import { GetRequest, PutRequest, UpdateRequest } from '../../src/gen/kindred/v1/kv.ts';
+import { GetRequest, PutRequest } from '../../src/gen/kindred/v1/kv.ts';
 import {
   type ConsistencyLevel,
   Durability,
@@ -30,25 +30,7 @@ export function kindredPut(
   bucket?: string,
 ): UnaryRequest {
   const message = { ...kindredPutMessage(key, value, level, durability), key: keyOf(key, bucket) };
-  return { path: kindredPutPath, message: PutRequest.encode(message).finish() };
-}
-
-export const kindredPutPath = '/kindred.v1.KeyValueService/Put';
-
-/** Encodes a counter increment of 1. `requestId` is either absent or 16 bytes that are unique to each call. */
-export function kindredIncrement(
-  key: string,
-  level: ConsistencyLevel,
-  durability: Durability,
-  requestId: Uint8Array,
-  bucket?: string,
-): UnaryRequest {
-  const message = UpdateRequest.fromPartial({
-    key: keyOf(key, bucket),
-    changes: [{ change: { $case: 'count', value: '1' } }],
-    options: { strength: { $case: 'consistency', value: level }, durability, requestId },
-  });
-  return { path: '/kindred.v1.KeyValueService/Update', message: UpdateRequest.encode(message).finish() };
+  return { path: '/kindred.v1.KeyValueService/Put', message: PutRequest.encode(message).finish() };
 }
 
 export function kindredGet(key: string, level: ConsistencyLevel, bucket?: string): UnaryRequest {
@@ -57,7 +39,7 @@ export function kindredGet(key: string, level: ConsistencyLevel, bucket?: string
 }
 
 /** `durability` defaults to the equivalent of etcd's. */
-export function kindredPutMessage(
+function kindredPutMessage(
   key: string,
   value: Uint8Array,
   level: ConsistencyLevel,
@@ -75,7 +57,7 @@ export function kindredPutMessage(
   };
 }
 
-export function kindredGetMessage(key: string, level: ConsistencyLevel): GetRequest {
+function kindredGetMessage(key: string, level: ConsistencyLevel): GetRequest {
   return {
     key: keyOf(key),
     options: ReadOptions.create({ strength: { $case: 'consistency', value: level } }),
@@ -84,11 +66,6 @@ export function kindredGetMessage(key: string, level: ConsistencyLevel): GetRequ
 
 function keyOf(key: string, bucket = ''): Key {
   return Key.create({ bucket, key: new TextEncoder().encode(key) });
-}
-
-/** Encodes a grpc.health.v1 check, which is a no-op on both systems. */
-export function healthCheck(): UnaryRequest {
-  return { path: '/grpc.health.v1.Health/Check', message: new Uint8Array() };
 }
 
 // Fields of etcdserverpb.PutRequest, RangeRequest, TxnRequest and RequestOp, from etcd's rpc.proto.

@@ -2,16 +2,8 @@
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import type { LoadJob } from './load-job.ts';
-import { keyPlaceholder, RequestTemplate, requestIdBytes } from './request-template.ts';
-import {
-  etcdGet,
-  etcdPut,
-  kindredGet,
-  kindredIncrement,
-  kindredPut,
-  randomValue,
-  type UnaryRequest,
-} from './requests.ts';
+import { keyPlaceholder, RequestTemplate } from './request-template.ts';
+import { etcdGet, etcdPut, kindredGet, kindredPut, randomValue, type UnaryRequest } from './requests.ts';
 
 /** `wrap` can embed each request in an outer message. */
 export function templatesOf(
@@ -27,15 +19,6 @@ export function templatesOf(
   const write = toEtcd
     ? etcdPut(keyPlaceholder, value)
     : kindredPut(keyPlaceholder, value, writeLevel, durability, bucket);
-  const { writes = 'puts' } = job;
-  if (writes !== 'puts') {
-    const requestId = randomValue(writes === 'increments' ? 0 : requestIdBytes);
-    const increment = kindredIncrement(keyPlaceholder, writeLevel, durability, requestId, bucket);
-    return {
-      read: new RequestTemplate(wrap(read), { valueBytes }),
-      write: new RequestTemplate(wrap(increment), { valueBytes, value: requestId }),
-    };
-  }
   return {
     read: new RequestTemplate(wrap(read), { valueBytes }),
     write: new RequestTemplate(wrap(write), { valueBytes, value }),

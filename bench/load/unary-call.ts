@@ -1,7 +1,4 @@
-/**
- * Sends one pre-encoded gRPC call through grpc-js. h2load counts every HTTP 200 as a success, even a failed gRPC call, so the
- * benchmark first sends each request through this client to check its status.
- */
+/** Sends one pre-encoded gRPC call through grpc-js. */
 
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import type { UnaryRequest } from './requests.ts';
@@ -42,8 +39,6 @@ export class UnaryClients {
       client = new Client(endpoint, credentials.createInsecure(), {
         'grpc.enable_channelz': 0,
         'grpc.enable_retries': 0,
-        // Give each client its own connection, as h2load does.
-        'grpc.use_local_subchannel_pool': 1,
       });
       this.#clients.set(endpoint, client);
     }

@@ -55,7 +55,6 @@ export async function openUnaryWorker(endpoint: string, job: LoadJob): Promise<W
         });
       }
     },
-    stopReading: () => connection.stopReading(),
     close: () => connection.close(),
   };
 }

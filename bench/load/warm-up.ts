@@ -28,22 +28,14 @@ const cheaperShare = 0.95;
 /** Other load on the machine can hide an improvement in a single round. */
 const turnsWithoutGain = 2;
 
-/**
- * Resolves when the CPU time per operation stops falling, or after two minutes. Reports each round to the callback. Pass a
- * linearizable `bucket` to warm up that separate code path.
- */
-export async function warmUp(
-  cluster: Cluster,
-  onTurn: (figures: LoadFigures) => void,
-  bucket?: string,
-): Promise<void> {
-  const where = bucket === undefined ? {} : { bucket };
-  await fill(cluster, { ...plainLoad, ...where, target: 'kindred' });
+/** Resolves when the CPU time per operation stops falling, or after two minutes. Reports each round to the callback. */
+export async function warmUp(cluster: Cluster, onTurn: (figures: LoadFigures) => void): Promise<void> {
+  await fill(cluster, { ...plainLoad, target: 'kindred' });
   let best = Number.POSITIVE_INFINITY;
   let without = 0;
   for (let turn = 0; turn < turnsMax && without < turnsWithoutGain; turn++) {
-    await load(cluster, { ...pipelined, ...where }, times);
-    const figures = await load(cluster, { ...unary, ...where }, times);
+    await load(cluster, pipelined, times);
+    const figures = await load(cluster, unary, times);
     onTurn(figures);
     // CPU time is available only on Linux. On an idle machine, elapsed time works just as well.
     const cost = figures.cpuMicros ?? 1_000_000 / figures.perSecond;

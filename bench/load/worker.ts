@@ -10,8 +10,6 @@ export interface Worker {
   readonly free: number;
   /** Sends one operation on key number `key`. A Txn uses consecutive keys starting there. */
   send(kind: OperationKind, key: number, done: Done): void;
-  /** Stops reading, so that responses back up in the socket buffers. */
-  stopReading(): void;
   close(): void;
 }
 

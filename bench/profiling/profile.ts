@@ -1,4 +1,4 @@
-/** Summarizes the CPU profile that `--profile` records on the first node. */
+/** Summarizes the CPU profile that `bench profile` records on the first node. */
 
 import { readdir, readFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';

@@ -18,8 +18,6 @@ export interface Medians {
   readonly p99Ms: number;
   readonly p999Ms: number;
   readonly cpuMicros: number | undefined;
-  /** The CPU time of the first server only. */
-  readonly cpuMicrosFirst: number | undefined;
   readonly failures: number;
 }
 
@@ -33,7 +31,7 @@ export interface LoadMedian extends Medians {
 }
 
 /** Takes the median of each figure separately, and adds up the failures. */
-export function mediansOf(rounds: readonly Measurement[]): Medians {
+function mediansOf(rounds: readonly Measurement[]): Medians {
   const of = (figure: (round: Measurement) => number): number => median(rounds.map(figure));
   const known = (figure: (round: Measurement) => number | undefined): number | undefined => {
     const values = rounds.map(figure).filter((each) => each !== undefined);
@@ -45,7 +43,6 @@ export function mediansOf(rounds: readonly Measurement[]): Medians {
     p99Ms: of((round) => round.p99Ms),
     p999Ms: of((round) => round.p999Ms),
     cpuMicros: known((round) => round.cpuMicros),
-    cpuMicrosFirst: known((round) => round.cpuMicrosEach?.[0]),
     failures: rounds.reduce((sum, round) => sum + round.failures, 0),
   };
 }

@@ -1,13 +1,11 @@
 /**
- * `bench peers` compares Kindred's Pipeline with etcd, Redis and a minimal quorum store at the same concurrency. etcd runs unary
- * calls and 64-key transactions, which are one log entry each and are counted per key. Redis is one pipelined, unreplicated node.
- *
- * `bench cassandra` compares Kindred and etcd with Cassandra. It is separate because the JVMs take a while to warm up.
+ * `bench cassandra` compares Kindred with Cassandra and etcd at the same concurrency. etcd runs unary calls and 64-key
+ * transactions, which are one log entry each and are counted per key.
  */
 
 import { ConsistencyLevel } from '../../src/gen/kindred/v1/types.ts';
 import { conclude, type InterleavedOptions, interleaved, type LoadRow } from '../interleaved.ts';
-import type { ResultKind, Session, SystemName } from '../session.ts';
+import type { Session } from '../session.ts';
 import { type LoadSpec, plainLoad } from './load.ts';
 
 /** Enough to saturate etcd, so more concurrency only adds queueing. Kindred accepts 1,024 per stream. */
@@ -38,18 +36,12 @@ function allRows(valueBytes: number): LoadRow[] {
     row('kindred', 'unary put QUORUM', 'kindred', 12, unaryInFlight, put),
     row('kindred', 'unary get QUORUM', 'kindred', 12, unaryInFlight, {}),
     row('kindred', 'unary get ONE', 'kindred', 12, unaryInFlight, { readLevel: one }),
-    row('bare-store', 'pipelined put QUORUM', 'kindred-pipeline', 3, pipelineInFlight, put),
-    row('bare-store', 'pipelined get QUORUM', 'kindred-pipeline', 3, pipelineInFlight, {}),
-    row('bare-store', 'unary put QUORUM', 'kindred', 12, unaryInFlight, put),
-    row('bare-store', 'unary get QUORUM', 'kindred', 12, unaryInFlight, {}),
     row('etcd', 'put, unary', 'etcd', 12, unaryInFlight, put),
     row('etcd', 'put, Txn of 64, per key', 'etcd-txn', 12, txnInFlight, put),
     row('etcd', 'linearizable get, unary', 'etcd', 12, unaryInFlight, {}),
     row('etcd', 'linearizable get, Txn of 64, per key', 'etcd-txn', 12, txnInFlight, {}),
     row('etcd', 'serializable get, unary', 'etcd', 12, unaryInFlight, { readLevel: one }),
     row('etcd', 'serializable get, Txn of 64, per key', 'etcd-txn', 12, txnInFlight, { readLevel: one }),
-    row('redis', 'SET, one node, appendfsync always', 'redis', 3, pipelineInFlight, put),
-    row('redis', 'GET, one node', 'redis', 3, pipelineInFlight, {}),
     row('cassandra', 'put QUORUM, as Pipeline', 'cassandra', 3, pipelineInFlight, put),
     row('cassandra', 'get QUORUM, as Pipeline', 'cassandra', 3, pipelineInFlight, {}),
     row('cassandra', 'get ONE, as Pipeline', 'cassandra', 3, pipelineInFlight, { readLevel: one }),
@@ -59,27 +51,12 @@ function allRows(valueBytes: number): LoadRow[] {
   ];
 }
 
-export interface PeersOptions extends InterleavedOptions {
+export interface CassandraOptions extends InterleavedOptions {
   readonly valueBytes: number;
 }
 
-/** Returns exit code 1 if an operation failed. */
-export function runPeers(session: Session, options: PeersOptions): Promise<number> {
-  return run(session, { kind: 'peers', systems: ['kindred', 'bare-store', 'etcd', 'redis'] }, options);
-}
-
-/** Like `runPeers`, but with Cassandra. Call `prepareCassandra` first. */
-export function runCassandra(session: Session, options: PeersOptions): Promise<number> {
-  return run(session, { kind: 'cassandra', systems: ['kindred', 'etcd', 'cassandra'] }, options);
-}
-
-async function run(
-  session: Session,
-  { kind, systems }: { readonly kind: ResultKind; readonly systems: readonly SystemName[] },
-  options: PeersOptions,
-): Promise<number> {
-  const { valueBytes } = options;
-  const rows = allRows(valueBytes).filter(({ system }) => systems.includes(system));
-  const results = await interleaved(session, rows, options);
-  return conclude(session, kind, `many in flight, ${valueBytes} bytes`, { options, rows: results });
+/** Returns exit code 1 if an operation failed. Call `prepareCassandra` first. */
+export async function runCassandra(session: Session, options: CassandraOptions): Promise<number> {
+  const rows = await interleaved(session, allRows(options.valueBytes), options);
+  return conclude(session, 'cassandra', `many in flight, ${options.valueBytes} bytes`, { options, rows });
 }
