@@ -18,7 +18,7 @@ export function checkLockfile(text: string): Outcome {
       faults.push(`${path} has a registry URL: run npm install with omit-lockfile-registry-resolved=true`);
     }
     for (const name of Object.keys(entry.optionalDependencies ?? {})) {
-      if (!isLocked(packages, path, name))
+      if (lockedPath(packages, path, name) === undefined)
         faults.push(`${path} may need ${name}, which is not in the lockfile`);
     }
   }
@@ -27,11 +27,11 @@ export function checkLockfile(text: string): Outcome {
 }
 
 /** Resolves `name` as Node would, searching `path` and then each parent folder. */
-function isLocked(packages: Readonly<Record<string, LockedPackage>>, path: string, name: string): boolean {
+export function lockedPath(packages: object, path: string, name: string): string | undefined {
   let folder = path;
   while (folder !== '') {
-    if (`${folder}/node_modules/${name}` in packages) return true;
+    if (`${folder}/node_modules/${name}` in packages) return `${folder}/node_modules/${name}`;
     folder = folder.slice(0, Math.max(0, folder.lastIndexOf('node_modules/') - 1));
   }
-  return `node_modules/${name}` in packages;
+  return `node_modules/${name}` in packages ? `node_modules/${name}` : undefined;
 }
