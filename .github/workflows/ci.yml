@@ -5,6 +5,9 @@ on:
   pull_request:
 permissions:
   contents: read
+concurrency:
+  group: ci-${{ github.event.pull_request.number || github.sha }}
+  cancel-in-progress: true
 jobs:
   check:
     runs-on: ubuntu-24.04
@@ -14,30 +17,28 @@ jobs:
         with:
           # The compatibility checks read earlier releases from the history.
           fetch-depth: 0
-      - uses: actions/setup-node@v4
+          persist-credentials: false
+      - uses: ./.github/actions/toolchains
+        id: toolchains
+      - uses: actions/cache@v4
         with:
-          node-version: 20
-          cache: npm
-      # The toolchains are pinned, because new versions add warnings, which the clients' checks treat as errors.
-      - uses: actions/setup-go@v5
-        with:
-          go-version: '1.26'
-          cache: false
-      - uses: actions/setup-python@v5
-        with:
-          python-version: '3.11'
-      - uses: actions/setup-java@v4
-        with:
-          distribution: temurin
-          java-version: 17
-      - name: Set up Rust
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt --no-self-update
-          rustup default 1.95.0
-      # .ci/run installs Helm and a Kubernetes control plane with micromamba.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - name: Let the tests attach strace to running nodes
-        run: sudo sysctl kernel.yama.ptrace_scope=0
+          path: |
+            ~/.cache/kindred-ci
+            ~/.cache/go-build
+            ~/.cargo/registry
+            ~/.m2/repository
+            ~/.npm
+            ~/go/pkg/mod
+          # A cache can't be updated, so each commit starts from the latest one and saves its own.
+          key: gate-${{ steps.toolchains.outputs.python-version }}-${{ github.sha }}
+          restore-keys: gate-${{ steps.toolchains.outputs.python-version }}-
       - run: .ci/run
+        env:
+          # This is empty for a push, because the previous commit on main may not have passed.
+          CI_BASE: ${{ github.event.pull_request.base.sha }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: logs-${{ github.run_attempt }}
+          path: .ci/logs
+          include-hidden-files: true
