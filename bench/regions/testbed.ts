@@ -21,7 +21,7 @@ import { whole } from '../report/format.ts';
 import { median } from '../report/median.ts';
 import { notify, type Session, say } from '../session.ts';
 import type { Cluster } from '../targets/cluster.ts';
-import { cpuMicrosOf, memoryOf, type Server } from '../targets/server-process.ts';
+import { serverOf } from '../targets/cluster-kindred.ts';
 import { type RegionsOptions, roundTripMs, valueBytes } from './options.ts';
 import { type Operation, type Phase, pooled } from './targets.ts';
 
@@ -208,27 +208,18 @@ export class Testbed {
 export function nodeOptions(session: Session, name: string): RealClusterOptions {
   const directory = join(session.directory, name);
   mkdirSync(directory, { recursive: true });
-  return { directory, engine: session.engine, program: join(root, 'bin/kindred.js'), readyWithinMs: 300_000 };
+  return {
+    directory,
+    engine: session.engine,
+    program: join(root, 'bin/kindred.js'),
+    readyWithinMs: 300_000,
+    productDefaults: true,
+  };
 }
 
 export function clusterOf(called: readonly RealNode[], all: readonly RealNode[]): Cluster {
   return {
     endpoints: called.map(({ host, ports }) => `${host}:${ports.client}`),
     processes: all.map(serverOf),
-  };
-}
-
-function serverOf(node: RealNode): Server {
-  return {
-    cpuMicros: () => cpuMicrosOf(node.pid),
-    memory: () => memoryOf(node.pid),
-    assertRunning(): void {
-      try {
-        process.kill(node.pid as number, 0);
-      } catch (cause) {
-        throw new Error(`${node.id} has exited; the end of its log:\n${node.log.slice(-2_000)}`, { cause });
-      }
-    },
-    stop: async () => void (await node.kill('SIGTERM')),
   };
 }
