@@ -29,11 +29,13 @@ const config: ViteUserConfig = {
       {
         name: 'slow',
         description:
-          'Repeats a quick test at another size, with the other engine, in another language, or on real processes.',
+          'Takes several seconds, or needs a program that npm does not install.',
       },
     ],
     // Use processes, because worker threads can't share native stores and gRPC servers.
     pool: 'forks',
+    // Tests allocate many short-lived objects, so a larger young generation saves CPU time.
+    execArgv: ['--min-semi-space-size=32', '--max-semi-space-size=64'],
     // Many tests spend most of their time waiting for timers, so it takes more workers than cores to keep the cores busy.
     maxWorkers: availableParallelism() + 2,
     // The files of a project share workers, so that each worker loads and optimizes the code only once.

@@ -29,7 +29,7 @@ export function engineSuite(tested: TestedEngine): void {
     if (!isOnDisk(tested)) return;
     hotKeyTests(tested);
     describe('persistence', () => persistenceTests(tested));
-    describe('disk faults', () => {
+    describe('disk faults', { tags: 'slow' }, () => {
       readFaultTests(tested);
       writeFaultTests(tested);
       tornWriteTests(tested);

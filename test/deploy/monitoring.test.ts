@@ -68,7 +68,7 @@ test.each(alerts)('$alert has a severity and advice', (alert) => {
   expect(alert.annotations.description?.length).toBeGreaterThan(50);
 });
 
-test('the alerts fire when they should', async (context) => {
+test('the alerts fire when they should', { tags: 'slow' }, async (context) => {
   needProgram('promtool', context);
   const folder = join(root, 'deploy', 'monitoring');
   const { exitCode, output } = await runCommand('promtool', ['test', 'rules', 'alerts.test.yaml'], {

@@ -26,7 +26,7 @@ test('the seed determines the run', async () => {
   expect((await runMembership({ nodes: 5, seconds: 20, seed: 4 })).hash).not.toBe(one.hash);
 });
 
-test('failures spread by gossip when nodes monitor only their neighbors', async () => {
+test('failures spread by gossip when nodes monitor only their neighbors', { tags: 'slow' }, async () => {
   const result = await runMembership({ nodes: 70, seconds: 20, seed: 5 });
   expect(result.failures.length).toBeGreaterThan(0);
   for (const { rounds, everywhereMs, firstMs } of result.failures) {

@@ -56,6 +56,8 @@ interface TestGroup extends Pick<Step, 'name' | 'needs' | 'gate'> {
   readonly paths: readonly string[];
   /** Selects tests by their names. */
   readonly pattern?: string;
+  /** The default is `clusters`. */
+  readonly phase?: Phase;
 }
 
 const conformance = [
@@ -104,6 +106,15 @@ export const testGroups: readonly TestGroup[] = [
   },
   { name: 'test-typescript', paths: ['clients/typescript/'], gate: inputsOf('typescript') },
   { name: 'recipes', paths: ['clients/conformance/recipes.test.ts'], gate: ['clients/recipes/'] },
+  { name: 'engines', paths: ['test/acceptance/'], gate: ['src/storage/', 'test/acceptance/'] },
+  { name: 'tls-migration', paths: integration('securing'), gate: ['src/tls/'] },
+  { name: 'export', paths: integration('export', 'restore-limits'), gate: ['src/cli/export/', 'src/api/transfer/'] },
+  {
+    name: 'scenarios',
+    paths: ['test/simulation/scenarios/', 'test/simulation/regressions/', 'test/simulation/simulation.test.ts'],
+    phase: 'check',
+    gate: 'always',
+  },
   // These groups cover what the simulator replaces.
   { name: 'disks', paths: integration('crash'), gate: 'always' },
   { name: 'sockets', paths: integration('http-limits', 'tracing'), gate: 'always' },
@@ -130,7 +141,7 @@ function testStep({ paths, pattern, needs = [], ...step }: TestGroup): Step {
     ...(pattern === undefined ? [] : [`--testNamePattern=${pattern}`]),
   ];
   const command = npm('test:slow', ...filters, '--maxWorkers=1');
-  return { ...step, phase: 'clusters', command, isVitest: true, needs: [...packages, ...needs] };
+  return { phase: 'clusters', ...step, command, isVitest: true, needs: [...packages, ...needs] };
 }
 
 /** These steps use virtual time. The release run lets them have the CPU time that the clusters spend waiting. */

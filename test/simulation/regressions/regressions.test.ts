@@ -13,7 +13,7 @@ test('every regression has a unique name and identifies its fix', () => {
 });
 
 for (const { name, plan } of regressions) {
-  test(name, async () => {
+  test(name, { tags: 'slow' }, async () => {
     const { violations, crash } = await runSeed(plan);
     expect(crash).toBeUndefined();
     expect(violations).toEqual([]);

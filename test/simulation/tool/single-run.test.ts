@@ -56,7 +56,7 @@ test.each<[flags: string, problem: RegExp]>([
   expect({ code, stdout }).toEqual({ code: 2, stdout: '' });
 });
 
-test('shrinking a passing plan prints a notice and writes nothing', async () => {
+test('shrinking a passing plan prints a notice and writes nothing', { tags: 'slow' }, async () => {
   const { code, stdout } = await simulate(['--seed', '1', '--shrink', '--out', 'small.json']);
   expect(stdout).toContain('The plan passed, so there is nothing to shrink. No file was written.');
   expect(code).toBe(0);
