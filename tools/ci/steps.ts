@@ -40,7 +40,7 @@ function integration(...names: readonly string[]): string[] {
 }
 
 const staticChecks: readonly Omit<Step, 'phase'>[] = [
-  { name: 'static-checks', command: npm('check', '--without-tests') },
+  { name: 'static-checks', command: npm('check', '--without-tests'), needs: ['console'] },
   { name: 'lint-rust', command: ['clients/rust/run/lint'] },
   { name: 'lint-java', command: ['clients/java/run/lint'] },
   { name: 'lint-python', command: ['clients/python/run/lint'] },
@@ -105,13 +105,25 @@ export const testGroups: readonly TestGroup[] = [
     gate: otherClients.flatMap(inputsOf),
   },
   { name: 'test-typescript', paths: ['clients/typescript/'], gate: inputsOf('typescript') },
-  { name: 'recipes', paths: ['clients/conformance/recipes.test.ts'], gate: ['clients/recipes/'] },
+  {
+    name: 'recipes',
+    paths: ['clients/conformance/recipes.test.ts', ...integration('http-clients')],
+    gate: ['clients/recipes/'],
+  },
   { name: 'engines', paths: ['test/acceptance/'], gate: ['src/storage/', 'test/acceptance/'] },
   { name: 'tls-migration', paths: integration('securing'), gate: ['src/tls/'] },
-  { name: 'export', paths: integration('export', 'restore-limits'), gate: ['src/cli/export/', 'src/api/transfer/'] },
+  {
+    name: 'export',
+    paths: integration('export', 'restore-limits'),
+    gate: ['src/cli/export/', 'src/api/transfer/'],
+  },
   {
     name: 'scenarios',
-    paths: ['test/simulation/scenarios/', 'test/simulation/regressions/', 'test/simulation/simulation.test.ts'],
+    paths: [
+      'test/simulation/scenarios/',
+      'test/simulation/regressions/',
+      'test/simulation/simulation.test.ts',
+    ],
     phase: 'check',
     gate: 'always',
   },
@@ -181,6 +193,12 @@ export const steps: readonly Step[] = [
       gate: inputsOf(client),
     }),
   ),
+  {
+    name: 'release-packages',
+    phase: 'clients',
+    command: npm('release', '--check'),
+    gate: ['tools/packaging/'],
+  },
   ...allGroups.map(testStep),
   {
     name: 'client-mutations',
@@ -189,5 +207,5 @@ export const steps: readonly Step[] = [
   },
   ...simulations.map((step): Step => ({ ...step, phase: 'clusters', isBackground: true })),
   // The benchmark compares the cost of each call, relative to a no-op, with bench/ratios.json.
-  { name: 'benchmark', phase: 'benchmark', command: npm('bench', '--quick', '--check'), needs: packages },
+  { name: 'benchmark', phase: 'benchmark', command: npm('bench', '--quick', '--check') },
 ];
