@@ -28,8 +28,7 @@ const config: ViteUserConfig = {
     tags: [
       {
         name: 'slow',
-        description:
-          'Takes several seconds, or needs a program that npm does not install.',
+        description: 'Takes several seconds, or needs a program that npm does not install.',
       },
     ],
     // Use processes, because worker threads can't share native stores and gRPC servers.

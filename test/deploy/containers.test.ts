@@ -75,7 +75,9 @@ test.each(Object.entries(services))('a node accepts the settings of %s', async (
   expect(config.storage.path.startsWith(`${mountPoint}/`)).toBe(true);
 });
 
-test('the three nodes form a cluster, and the health check detects an unresponsive node', { tags: 'slow' }, async () => {
+test('the three nodes form a cluster, and the health check detects an unresponsive node', {
+  tags: 'slow',
+}, async () => {
   const ids = Object.keys(services);
   const ports = await freePorts(9);
   const members = ids.map(
