@@ -35,7 +35,7 @@ export const busy: Campaign = {
     say(`reading ${own.length} keys at ONE through their replica ${victim.id}`);
     const failed: StateSeen[] = [];
     const suspected: StateSeen[] = [];
-    await using _watch = watchStates(cluster, (seen) => {
+    await using watch = watchStates(cluster, (seen) => {
       if (seen.state === 'up') return;
       (seen.state === 'failed' ? failed : suspected).push(seen);
       say(`${seen.observer} sees ${seen.of} ${seen.state}`);
@@ -45,7 +45,7 @@ export const busy: Campaign = {
       metricSum(cluster, 'kindred_node_state_changes_total', { to: 'failed' });
     const calledBefore = await calledFailed();
     let reads = 0;
-    await using _readers = new Loops(readersMax, async (reader, iteration) => {
+    await using readers = new Loops(readersMax, async (reader, iteration) => {
       const served = await readBatch(victim, own, reader + iteration * readersMax);
       reads += served;
     });
@@ -61,6 +61,8 @@ export const busy: Campaign = {
       if (pauses % 12 === 0)
         say(`${pauses} pauses, ${suspected.length} suspicions, ${failed.length} times FAILED`);
     }
+    await readers.stop();
+    await watch.stop();
     const tookSeconds = (performance.now() - startedMs) / 1000;
     const awakeSeconds = tookSeconds - (pauses * stallMs) / 1000;
     const after = scheduledSecondsOf(victim);

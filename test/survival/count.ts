@@ -41,7 +41,7 @@ export const count: Campaign = {
   name: 'count',
   describes:
     'clients in five languages increment counters while nodes are killed and paused; each increment must count once',
-  defaults: { seconds: 40, rounds: 1, increments: 1_000_000, clients: 32 },
+  defaults: { seconds: 40, increments: 1_000_000, clients: 32 },
   async run(options) {
     const { say, increments = 0 } = options;
     await using cluster = await startCluster(options);

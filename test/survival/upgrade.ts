@@ -20,7 +20,7 @@ export const present: string = fileURLToPath(new URL('../..', import.meta.url));
 export const upgrade: Campaign = {
   name: 'upgrade',
   describes: 'upgrades each earlier release node by node under load, rolls back, and upgrades again',
-  defaults: { seconds: 5, rounds: 1 },
+  defaults: { seconds: 5 },
   async run(options) {
     const figures: Figure[] = [];
     for (const release of options.from === undefined ? releases : [options.from]) {
