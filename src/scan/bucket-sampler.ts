@@ -54,7 +54,7 @@ export class BucketSampler implements BackgroundService {
     return this.#tasks.stop();
   }
 
-  /** Returns the recent samples, or starts taking new ones. */
+  /** Returns the samples that have been taken so far. Starts over if they are stale. */
   read(): BucketUsage {
     if (!this.#usage.isCounting && this.#deps.env.clock.monotonicMs() >= this.#staleAtMs)
       void this.#tasks.run((signal) => this.#sampleAll(signal));
@@ -64,7 +64,7 @@ export class BucketSampler implements BackgroundService {
   async #sampleAll(signal: AbortSignal): Promise<void> {
     const { env, layout, throttle, isSyncing } = this.#deps;
     const samples: BucketSample[] = [];
-    this.#usage = { isCounting: true, samples: [] };
+    this.#usage = { isCounting: true, samples };
     try {
       for (const bucket of [...layout.classes.keys()]) {
         const ownerClass = layout.classes.get(bucket);

@@ -125,6 +125,8 @@ test("shows each bucket's keys and size", async () => {
 test('creates, changes and deletes a bucket', async () => {
   await visit('Cluster');
   await press('Create a bucket');
+  await page.getByLabel('Name', { exact: true }).fill('..');
+  await page.getByText("URLs can't contain this name").waitFor();
   await page.getByLabel('Name', { exact: true }).fill('sessions');
   await page.getByRole('radio', { name: /^last-write-wins .* discards/ }).check();
   await page.getByLabel('Replication factor').fill('5');

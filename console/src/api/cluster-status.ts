@@ -1,5 +1,6 @@
 import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import { ChangeStep, type ClusterStatus } from '../gen/kindred/v1/cluster_pb.ts';
+import { compareNames } from '../text/format.ts';
 import { cluster } from './clients.ts';
 import { timeoutMs } from './queries.ts';
 
@@ -11,8 +12,11 @@ export function isChanging(status: ClusterStatus | undefined): boolean {
 export function useClusterStatus(): UseQueryResult<ClusterStatus> {
   return useQuery({
     queryKey: ['cluster-status'],
-    queryFn: async ({ signal }) =>
-      (await cluster.getClusterStatus({}, { signal, timeoutMs })).status as ClusterStatus,
+    async queryFn({ signal }) {
+      const status = (await cluster.getClusterStatus({}, { signal, timeoutMs })).status as ClusterStatus;
+      status.members.sort((a, b) => compareNames(a.id, b.id));
+      return status;
+    },
     refetchInterval: ({ state }) => (isChanging(state.data) ? 1000 : 2000),
   });
 }

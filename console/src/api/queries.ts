@@ -4,6 +4,7 @@ import { type UseQueryResult, useQuery } from '@tanstack/react-query';
 import type { Bucket } from '../gen/kindred/v1/bucket_pb.ts';
 import type { GetClusterHealthResponse } from '../gen/kindred/v1/diagnostic_pb.ts';
 import type { GetPlacementResponse, Topology } from '../gen/kindred/v1/topology_pb.ts';
+import { compareNames } from '../text/format.ts';
 import { buckets, diagnostics, topology } from './clients.ts';
 
 /** A paused node accepts connections but never responds, so every query needs a timeout. */
@@ -14,8 +15,11 @@ export const writeTimeoutMs = 30_000;
 export function useTopology(): UseQueryResult<Topology> {
   return useQuery({
     queryKey: ['topology'],
-    queryFn: async ({ signal }) =>
-      (await topology.getTopology({}, { signal, timeoutMs })).topology as Topology,
+    async queryFn({ signal }) {
+      const current = (await topology.getTopology({}, { signal, timeoutMs })).topology as Topology;
+      current.nodes.sort((a, b) => compareNames(a.id, b.id));
+      return current;
+    },
     refetchInterval: 2000,
   });
 }
@@ -29,7 +33,11 @@ export function useRegions(): readonly string[] {
 export function useHealth(): UseQueryResult<GetClusterHealthResponse> {
   return useQuery({
     queryKey: ['health'],
-    queryFn: ({ signal }) => diagnostics.getClusterHealth({}, { signal, timeoutMs }),
+    async queryFn({ signal }) {
+      const health = await diagnostics.getClusterHealth({}, { signal, timeoutMs });
+      health.members.sort((a, b) => compareNames(a.nodeId, b.nodeId));
+      return health;
+    },
     refetchInterval: 1000,
   });
 }

@@ -27,7 +27,6 @@ export function OutageNotice(): ReactElement | undefined {
       <Notice tone="danger">
         <strong>The node that serves this console{serving && ` (${serving.id})`} is not responding.</strong>{' '}
         It last responded at {new Date(dataUpdatedAt).toLocaleTimeString()}, so this page may be out of date.
-        The console keeps retrying.
         {others.length > 0 && (
           <p className="row">
             Open this page on another node:

@@ -38,3 +38,7 @@ export function durationText(duration: Duration | number): string {
 export function listText(names: readonly string[]): string {
   return names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 }
+
+/** Sorts n2 before n10. */
+export const compareNames: (a: string, b: string) => number = new Intl.Collator('en-US', { numeric: true })
+  .compare;

@@ -4,7 +4,7 @@ import type { ReactElement } from 'react';
 import { NodeState } from '../gen/kindred/v1/topology_pb.ts';
 import { Badge } from './badge.tsx';
 
-const colors = 10;
+const colors = 12;
 
 /** The color depends only on the ID, so it survives membership changes. Consecutively numbered nodes get different colors. */
 export function nodeColor(id: string): string {

@@ -28,6 +28,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
   const settings = changedSettings(before, values, regions);
   const isLinearizable = values.conflict_policy === 'linearizable';
   const fields = settingsFor(values, regions).filter(({ name }) => name !== 'conflict_policy');
+  const isDotName = isNew && (name === '.' || name === '..');
   const hasValidTtl = isValidTtl(values.ttl_ms);
   return (
     <ActionDialog
@@ -35,7 +36,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
       wide
       hasChanges={(isNew && name !== '') || Object.keys(settings).length > 0}
       action={isNew ? 'Create' : 'Save'}
-      disabled={!mayAdminister || !hasValidTtl || (!isNew && Object.keys(settings).length === 0)}
+      disabled={!mayAdminister || isDotName || !hasValidTtl || (!isNew && Object.keys(settings).length === 0)}
       run={() =>
         change((options) => cluster[isNew ? 'createBucket' : 'updateBucket']({ name, settings }, options))
       }
@@ -52,6 +53,7 @@ export function SettingsDialog({ bucket, onClose }: SettingsProps): ReactElement
           />
         </Field>
       )}
+      {isDotName && <Notice tone="warning">URLs can't contain this name. Add a letter or a digit.</Notice>}
       <PolicyChoice
         value={values.conflict_policy}
         isFixed={!isNew}

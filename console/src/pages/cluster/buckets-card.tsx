@@ -6,7 +6,7 @@ import { failureOf } from '../../api/failure.ts';
 import { useBuckets } from '../../api/queries.ts';
 import { usePermissions } from '../../api/session.ts';
 import type { Bucket } from '../../gen/kindred/v1/bucket_pb.ts';
-import { durationText, listText, sizeText } from '../../text/format.ts';
+import { durationText, listText } from '../../text/format.ts';
 import { Button, IconButton } from '../../ui/button.tsx';
 import { Card, ScrollArea } from '../../ui/page.tsx';
 import { Loaded } from '../../ui/states.tsx';
@@ -48,7 +48,7 @@ export function BucketsCard(): ReactElement {
       <Loaded query={buckets}>
         {(list) => (
           <ScrollArea label="Table of buckets">
-            <table className="cluster-table">
+            <table className="cluster-table cluster-buckets">
               <thead>
                 <tr>
                   <th>Bucket</th>
@@ -60,7 +60,6 @@ export function BucketsCard(): ReactElement {
                   <th>Writes</th>
                   <th>Durability</th>
                   <th className="number">TTL</th>
-                  <th className="number">Value limit</th>
                   <th className="cluster-actions">
                     <span className="visually-hidden">Actions</span>
                   </th>
@@ -107,7 +106,7 @@ function BucketRow({
   onOpen(dialog: OpenDialog): void;
 }): ReactElement {
   const { may, prefixes } = usePermissions();
-  const { name, defaultTtl, maxValueBytes } = bucket;
+  const { name, defaultTtl } = bucket;
   const values = valuesOf(bucket);
   return (
     <tr>
@@ -134,7 +133,6 @@ function BucketRow({
       </td>
       <td>{values.durability}</td>
       <td className="number">{defaultTtl === undefined ? '–' : durationText(defaultTtl)}</td>
-      <td className="number">{sizeText(maxValueBytes)}</td>
       <td className="cluster-actions">
         {may('administer', name) && (
           <>

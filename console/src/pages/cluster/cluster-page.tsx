@@ -13,12 +13,12 @@ export function ClusterPage(): ReactElement {
   return (
     <Page title="Cluster" description="Change the members and buckets while the cluster serves requests.">
       <MembersCard />
-      <BucketsCard />
-      <RegionLossCard />
       <div className="columns cluster-columns">
         <RepairsCard />
         <HotKeysCard />
       </div>
+      <BucketsCard />
+      <RegionLossCard />
     </Page>
   );
 }

@@ -9,15 +9,18 @@ const pollMs = 500;
 export function useBucketSamples(): UseQueryResult<readonly BucketSample[]> {
   return useQuery({
     queryKey: ['bucket-samples'],
-    async queryFn({ signal }) {
-      const samples: BucketSample[] = [];
+    async queryFn({ signal, client, queryKey }) {
+      const byMember = new Map<string, readonly BucketSample[]>();
       let nodeIds: string[] = [];
       for (;;) {
         const request = { nodeIds, includeBucketUsage: true };
         const { members } = await diagnostics.getClusterHealth(request, { signal, timeoutMs });
-        for (const { bucketUsage } of members) samples.push(...(bucketUsage?.samples ?? []));
+        for (const { nodeId, bucketUsage } of members) byMember.set(nodeId, bucketUsage?.samples ?? []);
+        const samples = [...byMember.values()].flat();
         nodeIds = members.filter(({ bucketUsage }) => bucketUsage?.isCounting).map(({ nodeId }) => nodeId);
         if (nodeIds.length === 0) return samples;
+        // Busy nodes count slowly, so show each bucket as soon as it has a sample.
+        client.setQueryData(queryKey, samples);
         await new Promise((resolve) => setTimeout(resolve, pollMs));
       }
     },

@@ -823,7 +823,7 @@ func (x *TrafficSample) GetLatencyCounts() []uint64 {
 // background, and reuses the result for ten seconds.
 type BucketUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second.
+	// Whether the member is still counting. If so, `samples` lacks some buckets, so ask the member again in a second.
 	IsCounting bool `protobuf:"varint,1,opt,name=is_counting,json=isCounting,proto3" json:"is_counting,omitempty"`
 	// One sample for each bucket that the member could read.
 	Samples       []*BucketSample `protobuf:"bytes,2,rep,name=samples,proto3" json:"samples,omitempty"`

@@ -537,7 +537,7 @@ class BucketUsage(_message.Message):
     IS_COUNTING_FIELD_NUMBER: _builtins.int
     SAMPLES_FIELD_NUMBER: _builtins.int
     is_counting: _builtins.bool
-    """Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second."""
+    """Whether the member is still counting. If so, `samples` lacks some buckets, so ask the member again in a second."""
     @_builtins.property
     def samples(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketSample]:
         """One sample for each bucket that the member could read."""

@@ -1408,7 +1408,7 @@ pub struct TrafficSample {
 /// background, and reuses the result for ten seconds.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BucketUsage {
-    /// Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second.
+    /// Whether the member is still counting. If so, `samples` lacks some buckets, so ask the member again in a second.
     #[prost(bool, tag="1")]
     pub is_counting: bool,
     /// One sample for each bucket that the member could read.

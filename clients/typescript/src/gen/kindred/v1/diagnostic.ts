@@ -219,7 +219,7 @@ export interface TrafficSample {
  * background, and reuses the result for ten seconds.
  */
 export interface BucketUsage {
-  /** Whether the member is still counting. If so, `samples` is empty, and you should ask the member again in a second. */
+  /** Whether the member is still counting. If so, `samples` lacks some buckets, so ask the member again in a second. */
   isCounting: boolean;
   /** One sample for each bucket that the member could read. */
   samples: BucketSample[];
