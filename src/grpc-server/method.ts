@@ -39,7 +39,7 @@ export function decodeRequest<Q>(method: Method, bytes: Uint8Array): Q | Failure
       reason: 'invalid-request',
       field: 'message',
       problem:
-        "cannot be parsed as this method's request type. Check that the client and the server use compatible proto files",
+        "cannot be parsed as this method's request type. Check that the client and the server use compatible proto files, and that no revision, time or other 64-bit number exceeds 2^53 - 1",
     };
   }
 }
