@@ -30,4 +30,4 @@ export const valueFilesFormat = 9;
 export const regionsFormat = 10;
 
 /** The newest format that this release reads. */
-export const newestFormat: number = regionsFormat;
+export const newestFormat = 10;

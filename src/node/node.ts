@@ -235,7 +235,11 @@ export class Node {
     await this.#services.stop(() => this.#drain(deadlineMs));
     await this.#health.stop();
     await this.#http?.close();
-    await this.#parts.store.close().finally(() => stopFoundation(this.#parts));
+    try {
+      await this.#parts.store.close();
+    } finally {
+      await stopFoundation(this.#parts);
+    }
   }
 
   async #drain(deadlineMs: number): Promise<void> {
