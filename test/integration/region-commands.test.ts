@@ -16,7 +16,7 @@ const local = { read_level: 'local-quorum', write_level: 'local-quorum' };
 const buckets = [
   { name: 'default', copies: { eu: 3, us: 2 }, ...local },
   { name: 'patients', copies: { eu: 3 }, ...local },
-  { name: 'locks', copies: { eu: 3, us: 2 }, conflict_policy: 'linearizable' },
+  { name: 'locks', copies: { us: 2 }, conflict_policy: 'linearizable' },
 ];
 let cluster: LocalNodes;
 

@@ -16,6 +16,7 @@ const replayed = { report: { replayed: true } };
 const applied = { report: { replayed: false } };
 /** A node that has missed writes doesn't catch up with these settings. */
 const rareExchanges = { settings: { anti_entropy: { interval_ms: 600_000 } } };
+const slow = { tags: 'slow' };
 let cluster: SimulatedCluster;
 let writes: number;
 
@@ -94,7 +95,7 @@ test('a retried increment of a busy counter counts once', async () => {
   expect(await Promise.all(['a', 'b', 'late'].map(add))).toMatchObject([applied, applied, replayed]);
 });
 
-test('retries keep working after every node has missed writes and lost power', async () => {
+test('retries keep working after every node has missed writes and lost power', slow, async () => {
   await start();
   for (const node of nodes) {
     await setDown(node);
@@ -113,7 +114,7 @@ test('retries keep working after every node has missed writes and lost power', a
   await evict();
 });
 
-test('prompt retries succeed if each node stops before the previous one has caught up', async () => {
+test('prompt retries succeed if each node stops before the previous one has caught up', slow, async () => {
   await start(rareExchanges);
   await evict();
   for (const node of [...nodes, ...nodes]) {
@@ -151,6 +152,7 @@ test.for([1, 32, 40])(
 
 test.for(['an idle', 'a busy'])(
   'retries keep working after all replicas of %s key have moved',
+  slow,
   async (kind) => {
     await start();
     // No single replica has the whole history.
@@ -177,7 +179,7 @@ test.for(['an idle', 'a busy'])(
   },
 );
 
-test('prompt retries succeed after all replicas have moved off 0.3.0 nodes', { tags: 'slow' }, async () => {
+test('prompt retries succeed after all replicas have moved off 0.3.0 nodes', slow, async () => {
   await start({ program: await releasedProgram(releaseCommits['0.3.0']) });
   await evict();
   await replaceAll();
@@ -249,7 +251,7 @@ test('a recreated bucket does not replay the requests of the deleted one', async
   expect(await put('again')).toMatchObject(applied);
 });
 
-test('prompt retries succeed throughout a rolling upgrade from 0.3.0', { tags: 'slow' }, async () => {
+test('prompt retries succeed throughout a rolling upgrade from 0.3.0', slow, async () => {
   await start({ program: await releasedProgram(releaseCommits['0.3.0']) });
   await evict();
   for (const node of nodes.toReversed()) {

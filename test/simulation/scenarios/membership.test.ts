@@ -116,3 +116,25 @@ test('a node that was replaced as lost fails, and does not report an orderly rem
   await cluster.until(() => process.restarts > 1);
   expect(String(process.failures[0])).toMatch(/^EngineError: .*n3 was removed from simulated/);
 });
+
+// The keys may be deleted before the node replicates them again, and its stale records would then bring them back.
+test('a node that missed the rollback of a change drops the records that it had copied', async () => {
+  const cluster = await SimulatedCluster.start({ nodes: 4, replication: 2 });
+  const { admin } = cluster.node('n1');
+  for (const key of names(60)) await cluster.put('n1', key, 'v', at('all'));
+  const keysOnN2 = () => names(60).filter((key) => cluster.node('n2').stored(key) !== undefined);
+  const ownKeys = keysOnN2();
+
+  // The change can't finish while n2 can't complete an exchange.
+  const exchanges = cluster.hold(({ from, call }) => from === 'n2' && call.$case === 'endComparison');
+  const { plan } = await admin.planChange({ weights: { n2: 3 } });
+  await admin.applyChange({ planId: plan?.id ?? '' });
+  await cluster.until(() => keysOnN2().length > ownKeys.length);
+  await cluster.stop('n2');
+  exchanges.release();
+  await cluster.eventually(() => admin.abortChange({ lost: ['n2'] }));
+  await cluster.changeFinished();
+
+  await cluster.start('n2');
+  expect(keysOnN2()).toEqual(ownKeys);
+});

@@ -2,11 +2,12 @@
 
 import { status } from '@grpc/grpc-js';
 import { beforeEach, describe, expect, test } from 'vitest';
+import { decodeRecord } from '../../../src/core/causality/record-codec.ts';
 import { GetResponse_State as KeyState } from '../../../src/gen/kindred/v1/kv.ts';
 import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
 import { clusterId } from '../world/node-config.ts';
-import { at, ballotOf, keyOf, names } from './harness/requests.ts';
-import { locks, shortGrace } from './harness/settings.ts';
+import { at, ballotOf, keyOf, names, textOf } from './harness/requests.ts';
+import { locks, noAntiEntropy, shortGrace } from './harness/settings.ts';
 import { partitions, SimulatedCluster } from './harness/simulated-cluster.ts';
 
 const lost = ['n1', 'n2'];
@@ -101,6 +102,29 @@ test('after all directories were copied to new disks, errors and alarms name the
   expect(await cluster.eventually(() => cluster.get('n1', 'locks:k'))).toEqual(['v']);
   await cluster.eventually(() => n1.admin.createBucket({ name: 'carts' }));
   await cluster.until(() => n1.alarms === '');
+});
+
+test('a node that was restored from a copy does not reuse a dot that was issued after the copy', async () => {
+  const cluster = await SimulatedCluster.start({ settings: noAntiEntropy });
+  const n1 = cluster.node('n1');
+  const put = async (value: string) => {
+    await cluster.put('n1', 'k', value, at('all'));
+    const { versions } = decodeRecord(n1.stored('k') as Uint8Array);
+    return versions.find((version) => textOf(version.value).includes(value))?.dot ?? expect.unreachable();
+  };
+  const first = await put('one');
+  await cluster.stop('n1');
+  const backup = n1.disk.copy();
+  await cluster.start('n1');
+  // The backup doesn't include this write, so its counter would produce the same dot again.
+  expect(await put('two')).toEqual({ ...first, counter: first.counter + 1 });
+
+  await cluster.stop('n1');
+  n1.disk.restore(backup);
+  await cluster.start('n1');
+  expect((await put('three')).replica).not.toBe(first.replica);
+  // Both values survive as siblings, because the restored node had not seen the second write.
+  for (const via of cluster.ids) expect(await cluster.get(via, 'k', at('all'))).toEqual(['three', 'two']);
 });
 
 test('a disk that was rolled back to before a collected deletion does not bring the value back', async () => {

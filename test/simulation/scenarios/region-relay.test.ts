@@ -215,7 +215,8 @@ test('a stalled link delays no local write, holds few of them in memory, and cat
   expect(takeWanWrites()).toHaveLength(20);
   expect(keys.flatMap(hintsFor)).toHaveLength(20);
 
-  await cluster.until(() => !partsOf('eu1').peers.background(nodeId('us1')).connected);
+  for (const { id } of cluster.select('us'))
+    await cluster.until(() => !partsOf('eu1').peers.background(nodeId(id)).connected);
   await cluster.until(() => keys.flatMap(hintsFor).length >= 40);
   for (const key of keys) expect(hintsFor(key)).toEqual([expect.stringMatching(/^eu1>us/)]);
   takeWrites();

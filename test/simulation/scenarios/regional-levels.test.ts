@@ -1,4 +1,8 @@
-/** Consistency levels on three nodes in `eu`, three in `us`, and one in `ap` that has no copies of the default bucket. */
+/**
+ * Consistency levels on three nodes in `eu`, three in `us`, and one in `ap` that has no copies of the default bucket.
+ *
+ * @module-tag slow
+ */
 
 import { beforeEach, expect, test } from 'vitest';
 import { GetWriteOutcomeResponse_Outcome as Outcome } from '../../../src/gen/kindred/v1/kv.ts';

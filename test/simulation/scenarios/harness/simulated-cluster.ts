@@ -45,6 +45,7 @@ export class SimulatedCluster {
   readonly traffic: PeerTraffic = new PeerTraffic();
   /** The release that a node runs after its next start. */
   program: NodeProgram;
+  /** The seed determines the latencies and the order of events. A scenario must pass with any seed. */
   readonly #world = new TestWorld(Number(process.env['SCENARIO_SEED'] ?? 1));
   readonly #time = new Timeline(this.#world.scheduler);
   readonly #bugs: string[] = [];

@@ -1,0 +1,119 @@
+/** Storage format upgrades in clusters where only some nodes can read the new format. */
+
+import { beforeEach, expect, test } from 'vitest';
+import { nodeId } from '../../../src/core/identity.ts';
+import { type NodeProgram, thisRelease } from '../world/node-program.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const members = ['n1', 'n2', 'n3'].map((id) => ({ id, host: id }));
+const withRegions = { members: members.map((member) => ({ ...member, region: 'eu' })) };
+let cluster: SimulatedCluster;
+
+beforeEach(() => {
+  cluster = new SimulatedCluster();
+});
+
+/** Returns a release that can read storage formats up to `newestFormat`. */
+function releaseWith(newestFormat: number): NodeProgram {
+  return {
+    ...thisRelease,
+    startNode: (config, parts) => thisRelease.startNode(config, { ...parts, newestFormat }),
+  };
+}
+
+function start(program: NodeProgram, ...ids: readonly string[]): Promise<void> {
+  cluster.program = program;
+  return cluster.start(...ids);
+}
+
+/** Gives each node a store in this format, without letting it meet the others. */
+async function prepareStores(format: number, ...ids: readonly string[]): Promise<void> {
+  for (const id of ids) {
+    await cluster.start(id);
+    if (format > 1) await cluster.wait(partsOf(id).store.identity.raiseFormat(format));
+    await cluster.stop(id);
+  }
+}
+
+const partsOf = (id: string) => cluster.node(id).server.parts;
+const storeFormats = () => cluster.running.map(({ id }) => partsOf(id).store.identity.format);
+const allWrite = (format: number) =>
+  cluster.until(() => cluster.running.every(({ id }) => partsOf(id).store.identity.writtenFormat === format));
+
+test.each([1, 3])('a cluster of %i adopts a format that all nodes support, and writes it', async (nodes) => {
+  cluster = await SimulatedCluster.start({ nodes, program: releaseWith(2) });
+  await allWrite(2);
+  expect(storeFormats()).toEqual(Array(nodes).fill(2));
+});
+
+test('a node that adopts the format of a peer disconnects from peers that cannot read it', async () => {
+  await prepareStores(2, 'n3');
+  await start(releaseWith(1), 'n2');
+  await start(releaseWith(2), 'n1');
+  cluster.node('n3').start();
+  await cluster.until(() => partsOf('n1').store.identity.format === 2);
+  await cluster.until(
+    () => !partsOf('n1').peers.isUp(nodeId('n2')) && !partsOf('n2').peers.isUp(nodeId('n1')),
+  );
+});
+
+test('the compaction format is adopted only after the last member limited to format 3 is upgraded', async () => {
+  await prepareStores(3, ...cluster.ids);
+  await start(thisRelease, 'n1', 'n2');
+  await start(releaseWith(3), 'n3');
+  partsOf('n1').closing.wantFormat();
+  await cluster.stop('n3');
+  expect(storeFormats()).toEqual([3, 3]);
+
+  await start(thisRelease, 'n3');
+  await allWrite(4);
+});
+
+test('grouped keys are rejected until the last member limited to format 7 is upgraded', async () => {
+  const key = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
+  const put = () => cluster.node('n1').keyValue.put({ key, value: {} });
+  await start(thisRelease, 'n1', 'n2');
+  await start(releaseWith(7), 'n3');
+  await expect(put()).rejects.toThrow('n3 runs an older release');
+  expect(Math.max(...storeFormats())).toBeLessThan(8);
+
+  await cluster.stop('n3');
+  await start(thisRelease, 'n3');
+  await cluster.eventually(put);
+  expect(storeFormats()).toEqual([8, 8, 8]);
+});
+
+test('two founders of a cluster with regions write format 10 without waiting for the third', async () => {
+  for (const node of cluster.nodes) node.configure(withRegions);
+  await cluster.start('n1', 'n2');
+  await allWrite(10);
+});
+
+test('empty nodes that are restarted with regions adopt format 10 only once all of them have regions', async () => {
+  await prepareStores(1, ...cluster.ids);
+  for (const node of cluster.nodes) node.configure(withRegions);
+  for (const node of cluster.select('n1', 'n2')) node.start();
+  await cluster.advance(5_000);
+  // The nodes don't serve while they wait for n3, so restart them without regions to see their formats.
+  await cluster.kill('n1', 'n2');
+  for (const node of cluster.nodes) node.configure({ members });
+  await cluster.start(...cluster.ids);
+  expect(storeFormats()).toEqual([1, 1, 1]);
+
+  for (const node of cluster.nodes) node.configure(withRegions);
+  await cluster.restart(...cluster.ids);
+  expect(storeFormats()).toEqual([10, 10, 10]);
+});
+
+test('an empty node that was once started with regions by mistake does not upgrade the cluster', async () => {
+  const n3 = cluster.node('n3');
+  await start(releaseWith(8), 'n2');
+  await start(thisRelease, 'n1');
+  n3.configure(withRegions);
+  n3.start();
+  await cluster.eventually(() => n3.server);
+
+  n3.configure({ members });
+  await cluster.restart('n3');
+  expect(storeFormats()).not.toContain(10);
+});
