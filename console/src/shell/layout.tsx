@@ -56,7 +56,8 @@ export function Layout({ children, onSignIn }: LayoutProps): ReactElement {
         </div>
       </header>
       <main id="main" tabIndex={-1}>
-        <OutageNotice />
+        {/* The notice polls the topology, which requires at least one permission. */}
+        {session !== undefined && session.grants.length > 0 && <OutageNotice />}
         {children}
       </main>
     </div>
