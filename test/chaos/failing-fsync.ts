@@ -2,9 +2,9 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import type { RunDirectory } from '../campaign/run-directory.ts';
 import { until } from '../support/clusters/real-cluster.ts';
 import { pathOf } from './program.ts';
-import type { RunDirectory } from '../campaign/run-directory.ts';
 
 const calls = 'fsync,fdatasync,msync,sync_file_range';
 

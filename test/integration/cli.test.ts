@@ -8,9 +8,8 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
-import { until } from '../support/clusters/real-cluster.ts';
-import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
 import { devSettled } from '../support/clusters/settled.ts';
+import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
 import { runCommandLine } from '../support/fakes/scripted-node.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'kindred-cli-test-'));

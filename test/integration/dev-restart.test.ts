@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { program } from '../support/clusters/program.ts';
-import { Conversation } from '../support/docs/conversation.ts';
 import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 /** Returns a function that starts `kindred dev`, always on the same folder and ports. */
 async function devFolder(nodes: number): Promise<(...flags: string[]) => Promise<Conversation>> {

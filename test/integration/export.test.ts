@@ -12,8 +12,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { Change } from '../../src/gen/kindred/v1/kv.ts';
 import { BlindWrite } from '../../src/gen/kindred/v1/types.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
-import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 import { until } from '../support/clusters/real-cluster.ts';
+import { type CommandResult, runCommandLine } from '../support/fakes/scripted-node.ts';
 import { retryingClient } from '../support/grpc/retrying-client.ts';
 
 const buckets = [

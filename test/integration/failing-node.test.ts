@@ -27,7 +27,7 @@ const mountable = !missing.has('mount');
 for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: fsync fails on one node under load`, { tags: 'slow' }, async (context) => {
     if (missing.has('strace')) return context.skip(missing.get('strace'));
- await using directory = new RunDirectory();
+    await using directory = new RunDirectory();
     await using cluster = await RealCluster.start({ engine });
     const [victim, ...others] = cluster.nodes as [RealNode, RealNode, RealNode];
     await using writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 4 });
@@ -48,11 +48,15 @@ for (const engine of ['lsm', 'btree'] as const) {
   test(`${engine}: the disk of one node fills up under load`, { tags: 'slow' }, async (context) => {
     if (!mountable) return context.skip('mounting a tmpfs is not permitted');
     await using directory = new RunDirectory();
- const disk = await smallDisk(directory, 'n1');
+    const disk = await smallDisk(directory, 'n1');
     const of = (id: string): NodeDifference => (id === 'n1' ? { data: disk.data } : {});
     await using cluster = await RealCluster.start({ engine, of });
     const [victim, ...others] = cluster.nodes as [RealNode, RealNode, RealNode];
-    await using writers = new CrashWorkload(cluster.nodes, { writers: 24, keysPerWriter: 20, valueBytes: 8_000 });
+    await using writers = new CrashWorkload(cluster.nodes, {
+      writers: 24,
+      keysPerWriter: 20,
+      valueBytes: 8_000,
+    });
     writers.start();
     await acknowledgedMore(writers, 50);
     disk.fill();
@@ -78,17 +82,17 @@ test('rejects a data directory that is not writable', async (context) => {
     return context.skip('root can write anywhere, and mounting a read-only tmpfs is not permitted');
   }
   await using directory = new RunDirectory();
- const parent = mountable ? dirname((await smallDisk(directory, 'n1')).data) : directory.below('n1');
- if (mountable) await runProgram('mount', '-o', 'remount,ro', parent);
- else chmodSync(parent, 0o500);
-    await using cluster = await RealCluster.plan({ of: () => ({ data: join(parent, 'data') }) });
-    const [node] = cluster.nodes as readonly [RealNode];
-    node.start();
-    expect(await node.exited).toBe(SERVER_EXIT.storage);
-    expect(node.log).toMatch(
-      /read-only file system.*Give this user write access|permission denied.*Give this user write access/i,
-    );
-    expect(node.log).toContain(parent);
+  const parent = mountable ? dirname((await smallDisk(directory, 'n1')).data) : directory.below('n1');
+  if (mountable) await runProgram('mount', '-o', 'remount,ro', parent);
+  else chmodSync(parent, 0o500);
+  await using cluster = await RealCluster.plan({ of: () => ({ data: join(parent, 'data') }) });
+  const [node] = cluster.nodes as readonly [RealNode];
+  node.start();
+  expect(await node.exited).toBe(SERVER_EXIT.storage);
+  expect(node.log).toMatch(
+    /read-only file system.*Give this user write access|permission denied.*Give this user write access/i,
+  );
+  expect(node.log).toContain(parent);
 });
 
 test('a restored node stops on SIGTERM while it waits for peers that are down', async () => {
@@ -215,9 +219,3 @@ async function expectNothingLost(cluster: RealCluster, writers: CrashWorkload): 
     expect(await writers.check(node, all)).toEqual([]);
   }
 }
-
-
-
-
-
-

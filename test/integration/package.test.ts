@@ -13,8 +13,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { root, runCommand } from '../../tools/command.ts';
 import { freePortBase } from '../../tools/free-ports.ts';
 import { launchBrowser, openTab } from '../console/browser.ts';
-import { Conversation } from '../support/docs/conversation.ts';
 import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
+import { Conversation } from '../support/docs/conversation.ts';
 
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'kindred-package-'));

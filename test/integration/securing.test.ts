@@ -11,8 +11,8 @@ import { ClusterClient } from '../../src/cli/client/client.ts';
 import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { ConsistencyLevel, Key, Value, WriteOptions } from '../../src/gen/kindred/v1/types.ts';
 import { quickFlags, RealCluster, type RealNode, until } from '../support/clusters/real-cluster.ts';
-import { TestAuthority } from '../support/tls/test-authority.ts';
 import { Loops } from '../support/loops.ts';
+import { TestAuthority } from '../support/tls/test-authority.ts';
 
 type Tls = ConstructorParameters<typeof ClusterClient>[1]['tls'];
 

@@ -12,10 +12,10 @@ import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { freePortBase } from '../../tools/free-ports.ts';
+import { devSettled } from '../support/clusters/settled.ts';
+import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
 import { Conversation } from '../support/docs/conversation.ts';
 import { Bindings, mismatch, type TranscriptStep, transcriptOf } from '../support/docs/transcript.ts';
-import { tolerantFlags } from '../support/clusters/tolerant-settings.ts';
-import { devSettled } from '../support/clusters/settled.ts';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
 /**
