@@ -17,6 +17,7 @@ beforeAll(async () => {
     { name: 'latest', conflict_policy: 'last-write-wins' },
     { name: 'strict', conflict_policy: 'linearizable' },
     { name: 'listed' },
+    { name: '..' },
   ];
   cluster = await startLocalNodes(1, { buckets, http: { api: true } });
   const node = cluster.nodes[0] as LocalNode;
@@ -195,6 +196,11 @@ describe('values', () => {
       versions: [{ value: 'b' }],
     });
   });
+});
+
+test('fetch reaches the bucket "..", although it removes the name from the path', async () => {
+  expect((await send('PUT', '../a', 'x')).status).toBe(204);
+  expect(await stored('a', '..')).toBe('x');
 });
 
 describe('conditions', () => {

@@ -68,11 +68,6 @@ async function listBuckets(run: CommandRun): Promise<void> {
 }
 
 async function createBucket(run: CommandRun<SettingFlags>, name: string): Promise<void> {
-  // The RPC accepts these names, so that a backup of such a bucket can still be restored.
-  if (name === '.' || name === '..')
-    throw new UsageError(
-      `invalid bucket name "${name}": HTTP clients remove it from a URL. Choose another name`,
-    );
   run.whenUnknown = unknownAdvice(run);
   const request = { name, settings: settingsOf(run.flags) };
   const { mapNumber } = await run.client.mutate(ClusterServiceDefinition, 'createBucket', request);

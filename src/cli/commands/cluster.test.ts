@@ -225,13 +225,6 @@ test('a new replication factor is reported, shown by status, and watched like a 
   });
 });
 
-test.for(['.', '..'])('a bucket cannot be named %s', async (name) => {
-  expect(await kindred('bucket', 'create', name)).toMatchObject({
-    code: 2,
-    err: expect.stringContaining('URL'),
-  });
-});
-
 test('deleting a bucket requires --confirm, and the default bucket cannot be deleted', async () => {
   await kindred('bucket', 'create', 'sessions');
   const unsure = await kindred('bucket', 'delete', 'sessions');

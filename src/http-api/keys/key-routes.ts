@@ -2,6 +2,7 @@
 
 import type { IncomingMessage } from 'node:http';
 import { PatternRouter } from 'hono/router/pattern-router';
+import { ErrorReason } from '../../gen/kindred/v1/types.ts';
 import type { Exchange } from '../exchange.ts';
 import { Rejection, sendProblem } from '../problem.ts';
 import type { Target } from '../request-span.ts';
@@ -45,8 +46,14 @@ const router = new PatternRouter<string>();
 for (const path of resources.keys())
   router.add('ALL', path.replace('{bucket}', ':bucket').replace('{key}', ':key{.*}'), path);
 
+/** Most clients shorten `/v1/buckets/../keys` to `/v1/keys`, so such a path refers to the bucket named `..`. */
+const shortenedPrefix = /^\/v1\/(?=keys|watch)/;
+
 function matchOf(path: string): [template: string, params: Record<string, string>] | undefined {
-  return router.match('ALL', path)[0][0] as [string, Record<string, string>] | undefined;
+  const match =
+    router.match('ALL', path)[0][0] ??
+    router.match('ALL', path.replace(shortenedPrefix, '/v1/buckets/../'))[0][0];
+  return match as [string, Record<string, string>] | undefined;
 }
 
 export function keysTarget({ method = '' }: IncomingMessage, path: string): Target {
@@ -63,11 +70,7 @@ export async function serveKeys(exchange: Exchange): Promise<void> {
   try {
     const split = url.includes('?') ? url.indexOf('?') : url.length;
     const match = matchOf(url.slice(0, split));
-    if (match === undefined)
-      throw new Rejection(
-        404,
-        'not found. Keys are under /v1/buckets/{bucket}/keys/, and /v1/openapi.json lists all routes',
-      );
+    if (match === undefined) throw unknownPath();
     const [template, params] = match;
     const resource = resources.get(template) as Resource;
     handler = resource.get(method);
@@ -81,7 +84,9 @@ export async function serveKeys(exchange: Exchange): Promise<void> {
     if (rejection !== undefined) throw rejection;
     await handler.serve(exchange, params, url.slice(split + 1));
   } catch (thrown) {
-    const error = httpErrorOf(thrown, exchange);
+    let error = httpErrorOf(thrown, exchange);
+    if (error.detail?.reason === ErrorReason.ERROR_REASON_BUCKET_UNKNOWN && shortenedPrefix.test(url))
+      error = unknownPath();
     // Count only the requests that never reached the RPC. A 404 or 412 follows a call that the metrics already include.
     if (
       handler !== undefined &&
@@ -95,4 +100,11 @@ export async function serveKeys(exchange: Exchange): Promise<void> {
     if (context?.length && !response.headersSent) response.setHeader('Kindred-Context', tokenText(context));
     sendProblem(response, error);
   }
+}
+
+function unknownPath(): Rejection {
+  return new Rejection(
+    404,
+    'not found. Keys are under /v1/buckets/{bucket}/keys/, and /v1/openapi.json lists all routes',
+  );
 }
