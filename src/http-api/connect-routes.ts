@@ -101,13 +101,15 @@ async function readMessage(
   const coding = codingOf(exchange.request.headers[used]?.toString());
   if (coding === 'unsupported') {
     exchange.response.setHeader(accepted, 'gzip');
-    throw unsupportedCoding(501, used);
+    // An envelope may be uncompressed regardless of the header, so its flag decides.
+    if (kind === 'connect-unary') throw unsupportedCoding(501, used);
   }
   const bytesMax = isBinary ? messageBytesMax + prefixBytes : Math.ceil(messageBytesMax * jsonGrowth);
   const body = await exchange.body(bytesMax);
   let message = kind === 'connect-unary' ? body : openEnvelope(body);
   if (kind !== 'connect-unary' && body[0] === compressedFlag) {
-    if (coding !== 'gzip')
+    if (coding === 'unsupported') throw unsupportedCoding(501, used);
+    if (coding === 'identity')
       throw new Rejection(400, `a compressed message requires the header ${used}: gzip`, used);
     message = await exchange.gunzip(message, bytesMax);
   }

@@ -263,6 +263,22 @@ describe('HTTP semantics', () => {
     expect(await batchGet(8 * mib)).toContain('exceeds');
   });
 
+  test.for([
+    [0, 'STATE_ABSENT'],
+    [1, 'grpc-status: 12'],
+  ] as const)('an envelope with flag %i and an unknown encoding gets %s', async ([flag, text]) => {
+    const headers = { 'content-type': 'application/grpc-web+json', 'grpc-encoding': 'br' };
+    const body = encodeEnvelope(flag, Buffer.from(JSON.stringify({ keys: [keyOf('k')] })));
+    expect((await call(port, 'KeyValueService/BatchGet', {}, { headers, body })).text).toContain(text);
+  });
+
+  test('a path without a bucket gets directions', async () => {
+    expect(await send(port, '/v1/keys/a')).toMatchObject({
+      status: 404,
+      text: expect.stringContaining('Keys are under'),
+    });
+  });
+
   test('a client that expects 100 Continue is asked for its body', async () => {
     const connection = put('Expect: 100-continue\r\nContent-Length: 1\r\n\r\n');
     await expect.poll(() => connection.received).toBe('HTTP/1.1 100 Continue\r\n\r\n');
