@@ -169,16 +169,19 @@ export interface PlanChangeRequest {
    */
   lost: string[];
   /**
-   * Puts all members and all copies of a cluster without regions into a region with this name. No data moves. You can't
-   * undo this change or combine it with another one.
+   * Creates the first region of a cluster that has none. All existing members and copies are assigned to a region with
+   * this name. No data moves. You can't undo this change or combine it with another one.
    */
   nameRegion: string;
-  /** New copies by bucket name. The name `*` stands for every bucket that has no entry of its own. */
+  /**
+   * The new number of replicas in each region, by bucket name. The name `*` stands for every bucket that has no entry
+   * of its own.
+   */
   copies: { [key: string]: RegionCopies };
   /**
-   * The default level of the buckets that gain their second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
-   * replaces their default read and write levels if those are one of these three, as soon as the change starts.
-   * Required if a bucket that isn't linearizable gains its second region.
+   * The default consistency level for buckets that gain a second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
+   * replaces a bucket's default read or write level only if that level is also one of these three. The new level takes
+   * effect as soon as the change starts. This field is required if a non-linearizable bucket gains a second region.
    */
   level: ConsistencyLevel;
   /** The regions to remove, with all their members and copies. Every bucket must keep at least one copy. */
@@ -188,7 +191,10 @@ export interface PlanChangeRequest {
    * yet. Their members must be down. Requires `confirm`.
    */
   regionsLost: boolean;
-  /** The name of the cluster. Required with `regions_lost`, and if `lost` lists all members of a region that has copies. */
+  /**
+   * The name of the cluster, as confirmation. It is required if you set `regions_lost`. It is also required if `lost`
+   * lists all members of a region that has copies.
+   */
   confirm: string;
 }
 
@@ -310,7 +316,10 @@ export interface ApplyChangeRequest {
 export interface ApplyChangeResponse {
   /** The map version in which the change starts. */
   mapNumber: number;
-  /** Whether the change is already complete, because it only named the cluster's region. It is unset otherwise. */
+  /**
+   * True if the change is already complete, which happens when it only sets `name_region`. Otherwise, this field is
+   * unset.
+   */
   isComplete?: boolean | undefined;
 }
 

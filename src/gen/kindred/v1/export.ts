@@ -29,8 +29,8 @@ export interface ExportRequest {
   resumeToken: Uint8Array;
   /**
    * Whether to read at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local export works while other regions are
-   * unreachable, but it omits their writes that have not arrived yet. This field has no effect on a linearizable bucket
-   * or in a cluster without regions. Default: false.
+   * unreachable, but it omits any writes from those regions that have not arrived yet. This field has no effect on a
+   * linearizable bucket or in a cluster without regions. Default: false.
    */
   local?: boolean | undefined;
 }

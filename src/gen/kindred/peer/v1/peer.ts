@@ -320,8 +320,8 @@ export interface ReadRecord {
   /** Returns only the digest, without the record. */
   digestOnly: boolean;
   /**
-   * True if a store that is still syncing must respond, as it does for anti-entropy and for the restore of a corrupt record. Unset
-   * without regions.
+   * If true, the store responds even while it is still syncing. The sender sets this for anti-entropy and when it
+   * restores a corrupt record. Unset if the cluster has no regions.
    */
   repair?: boolean | undefined;
 }
@@ -348,9 +348,9 @@ export interface MergeRecord {
 }
 
 /**
- * Sends a client's write to another region. The receiver is a replica or learner of the key. It merges the record, sends
- * the result to the key's other replicas and learners in its region under the caller's map version, and stores hints for
- * the replicas that miss it.
+ * Sends a client's write to another region. The receiver is a replica or learner of the key. It merges the record and
+ * forwards the result to the key's other replicas and learners in its region, using the caller's map version. It also
+ * stores hints for any replicas that miss the write.
  */
 export interface RelayRecord {
   /** The encoded (bucket, key). */
@@ -361,7 +361,8 @@ export interface RelayRecord {
   sync: boolean;
   /**
    * The number of acknowledgments to wait for, including the receiver's own. The receiver replies with fewer if the
-   * other replicas fail. If it's 0, no client is waiting, and the receiver replies once it has stored the record.
+   * other replicas fail. If this field is 0, no client is waiting, and the receiver replies once it has stored the
+   * record.
    */
   wanted: number;
 }
@@ -384,7 +385,10 @@ export interface RelayedCopy {
 export interface ForwardedOperation {
   /** An encoded kindred.v1.Operation. */
   operation: Uint8Array;
-  /** The region of the node that the client called. Local consistency levels refer to it. Unset without regions. */
+  /**
+   * The region of the node that the client called. Local consistency levels apply to this region. Unset if the cluster
+   * has no regions.
+   */
   region?: string | undefined;
 }
 
@@ -510,7 +514,7 @@ export interface AskOwner {
   stamp: number;
   /** The revision of the tombstone. */
   revision: number;
-  /** The replication factor of the buckets. */
+  /** The owner class of the buckets. See ReadTree. */
   replication: number;
   /** The partition. */
   partition: number;
@@ -528,7 +532,7 @@ export const AskOwner_Step = {
   STEP_UNSPECIFIED: 0,
   /**
    * STEP_PROMISE - Asks the acceptor to promise that it will reject ballots lower than `round`. The promise covers the keys of
-   * `partition` in buckets whose replication factor is `replication`.
+   * `partition` in buckets whose owner class is `replication`.
    */
   STEP_PROMISE: 1,
   /** STEP_SHOW - Returns the record of `key`. */
@@ -602,8 +606,8 @@ export interface LeadKey {
   /** The ballot of a leader that the sender considers dead, or 0 for none. */
   replaces: number;
   /**
-   * True if the sender can't reach the leader, so the receiver should forward the request. Without an
-   * operation, the receiver only names the replica in the leader region that it would forward to, if there is one.
+   * True if the sender can't reach the leader, so the receiver should forward the request. If `operation` is empty, the
+   * receiver forwards nothing. It only reports which replica in the leader region it would use, if any.
    */
   relay: boolean;
   /** The replica ID of the store whose record is corrupt, or 0 for none. */
@@ -707,7 +711,7 @@ export interface FollowChanges {
   partition: number;
   /** For LIST, the last record key returned from that partition so far. Empty to start at the beginning. */
   after: Uint8Array;
-  /** For SETTLE, the region of the node that the client called. Unset without regions. */
+  /** For SETTLE, the region of the node that the client called. Unset if the cluster has no regions. */
   region?:
     | string
     | undefined;
@@ -1022,7 +1026,7 @@ export interface ReadHistory {
 export interface HistoryPage {
   /** The requests. */
   entries: HistoryPage_Entry[];
-  /** The versions that the history doesn't cover. The gaps of all pages apply. */
+  /** The versions that the history doesn't cover. The caller must combine the gaps from all pages. */
   gaps: HistoryLookup_Gap[];
   /** The position of the next page, if there is one. */
   next?: Uint8Array | undefined;
@@ -1095,9 +1099,9 @@ export interface ChangeProgress {
   /** The free space on the data directory's disk in bytes, or 0 if unknown. */
   diskFree: number;
   /**
-   * The node has no pending hints for writes that its store coordinated in this epoch or earlier. This is the highest
-   * such epoch, or 0 if unknown. Epochs are numbered across all of the store's replica IDs. Set only in the cleanup
-   * phase.
+   * The highest settled epoch, or 0 if unknown. An epoch is settled if the node has no pending hints for writes that
+   * its store coordinated in that epoch or earlier. Epochs are numbered across all of the store's replica IDs. Set only
+   * in the cleanup phase.
    */
   settledEpoch: number;
   /** The node has dropped the data of every bucket that was deleted in this map version or earlier. */
@@ -1149,7 +1153,10 @@ export interface TreeHashes {
   syncing?:
     | boolean
     | undefined;
-  /** True if the node is replaying a backlog of hints to the caller's region, which a scheduled exchange should wait for. */
+  /**
+   * True if the node is replaying a backlog of hints to the caller's region. A scheduled exchange should wait until
+   * that replay ends.
+   */
   replaying?: boolean | undefined;
 }
 
@@ -1167,7 +1174,10 @@ export interface BarrierStep {
 export const BarrierStep_Step = {
   /** STEP_UNSPECIFIED - Does nothing, so the reply only identifies the node's process. */
   STEP_UNSPECIFIED: 0,
-  /** STEP_DRAIN - Delivers the hints that count toward acknowledged writes and that the node held when the step started. */
+  /**
+   * STEP_DRAIN - Delivers the hints that count toward acknowledged writes. Only hints that existed when the step started are
+   * included.
+   */
   STEP_DRAIN: 1,
   /** STEP_SYNC - Completes an anti-entropy exchange with every peer, and flushes the store. */
   STEP_SYNC: 2,
@@ -1691,7 +1701,7 @@ export interface ScannedRecord {
 
 /** A request for the health of a node, on behalf of DiagnosticService.GetClusterHealth. */
 export interface ReadHealth {
-  /** The members for which the node reports its view. */
+  /** The IDs of the members whose state the node should report. */
   nodeIds: string[];
   /** See GetClusterHealthRequest. Release 0.3.0 ignores this field. */
   includeHistory?:

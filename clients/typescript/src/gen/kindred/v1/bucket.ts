@@ -131,13 +131,13 @@ export interface Bucket {
   /** The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting. */
   maxValueBytes: number;
   /**
-   * The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
-   * regions.
+   * The number of replicas in each region that stores the bucket. The numbers add up to `replication`. The map is empty
+   * if the cluster has no regions.
    */
   copies: { [key: string]: number };
   /**
-   * The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
-   * cluster has no regions.
+   * The region whose replicas normally lead the keys of a linearizable bucket. It is empty if the bucket isn't
+   * linearizable or the cluster has no regions.
    */
   leaderRegion: string;
 }

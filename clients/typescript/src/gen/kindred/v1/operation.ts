@@ -56,8 +56,8 @@ export interface StartDeleteRequest {
     | undefined;
   /**
    * Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
-   * regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
-   * linearizable bucket or in a cluster without regions. Default: false.
+   * regions are unreachable, but it doesn't delete any writes from those regions that have not arrived yet. This field
+   * has no effect on a linearizable bucket or in a cluster without regions. Default: false.
    */
   local?: boolean | undefined;
 }
@@ -73,9 +73,10 @@ export interface StartBarrierRequest {
   /** The region that must catch up. Required. */
   region: string;
   /**
-   * The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
-   * each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
-   * and promises nothing about the skipped members' own data. Default: none.
+   * The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
+   * minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
+   * cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
+   * skipped members. Default: none.
    */
   withoutNodeIds: string[];
   /** How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes. */
@@ -1843,9 +1844,9 @@ export const OperationServiceDefinition = {
     },
     /**
      * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-     * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-     * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-     * is unreachable, the operation fails, and its error names the member.
+     * every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+     * already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+     * unreachable, the operation fails, and its error names the member.
      */
     startBarrier: {
       name: "StartBarrier",
@@ -1920,9 +1921,9 @@ export interface OperationServiceImplementation<CallContextExt = {}> {
   ): Promise<DeepPartial<StartDeleteResponse>>;
   /**
    * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-   * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-   * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-   * is unreachable, the operation fails, and its error names the member.
+   * every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+   * already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+   * unreachable, the operation fails, and its error names the member.
    */
   startBarrier(
     request: StartBarrierRequest,
@@ -1976,9 +1977,9 @@ export interface OperationServiceClient<CallOptionsExt = {}> {
   ): Promise<StartDeleteResponse>;
   /**
    * Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-   * every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-   * run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-   * is unreachable, the operation fails, and its error names the member.
+   * every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+   * already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+   * unreachable, the operation fails, and its error names the member.
    */
   startBarrier(
     request: DeepPartial<StartBarrierRequest>,

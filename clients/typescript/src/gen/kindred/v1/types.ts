@@ -502,8 +502,8 @@ export const ErrorReason = {
    */
   ERROR_REASON_OPERATION_UNKNOWN: 26,
   /**
-   * ERROR_REASON_OPERATION_RUNNING - The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
-   * finish, or cancel it. Code: `FAILED_PRECONDITION`.
+   * ERROR_REASON_OPERATION_RUNNING - The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
+   * barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
    */
   ERROR_REASON_OPERATION_RUNNING: 27,
   /**
@@ -1026,10 +1026,10 @@ export interface WriteOptions {
   /**
    * A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
    * can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-   * replica recognizes a retry if it received the first attempt, for as long as the written version exists and for a
-   * short time afterward. A retry that isn't recognized can overwrite a newer value, unless it has a context. If you
-   * reuse the ID for a different write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty,
-   * in which case a retried write may be applied twice.
+   * replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
+   * written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
+   * unless it has a context. If you reuse the ID for a different write, the call fails with `INVALID_ARGUMENT`
+   * (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
    */
   requestId: Uint8Array;
   /**
@@ -1037,8 +1037,8 @@ export interface WriteOptions {
    * update (see `UpdateRequest.options`) or any write to a linearizable bucket. Default: false.
    *
    * In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-   * second time, however often the key was written in between. If Kindred can't tell whether an earlier attempt was
-   * applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
+   * second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
+   * was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
    * still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
    * with a revision condition or a context never overwrites a newer value, no matter when you retry it.
    */
@@ -1148,7 +1148,8 @@ export interface ErrorDetail {
   field: string;
   /**
    * The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
-   * `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+   * `answered` count only the replicas in that region. If the reason is `NOT_ENOUGH_REPLICAS`, `alive` also counts only
+   * those replicas.
    */
   region?: string | undefined;
 }
