@@ -94,7 +94,10 @@ export async function proxyRequest(
   sendNotApplied(response, problem);
 }
 
-/** Each request gets a new connection. A write on a reused one could race with the node's idle timeout and have an unknown outcome. */
+/**
+ * Each request gets a new connection. On a reused connection, a write could race with the node's idle timeout
+ * and end with an unknown outcome.
+ */
 function connectTo({ portBase, tls }: ProxyParts, node: string): Socket {
   const address = { host: HOST, port: portsOf(node, portBase).http };
   return tls === undefined ? connect({ ...address, noDelay: true }) : connectTls({ ...address, ...tls });

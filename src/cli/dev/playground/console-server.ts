@@ -1,4 +1,7 @@
-/** The web server of `kindred dev`. It loads its routes on the first request, so that the cluster starts no slower. */
+/**
+ * The web server of `kindred dev`. It loads its routes on the first request, so that it doesn't slow down the
+ * cluster's startup.
+ */
 
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
