@@ -36,7 +36,9 @@ export interface HttpDependencies {
 
 /** Serves the paths that aren't monitoring endpoints. */
 export interface HttpApplication {
-  /** Replaces the port's limits, which are too tight for tokens, uploads and streams. */
+  /**
+   * These options override the port's default limits, which are too tight for tokens, uploads and streams.
+   */
   readonly serverOptions: ServerOptions;
   /** Called once, before the server accepts connections. */
   attach(server: Server): void;

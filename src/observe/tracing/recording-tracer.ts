@@ -1,6 +1,7 @@
 /**
- * Records spans in the form that OpenTelemetry's exporters read. The SDK's own tracer isn't used, because it creates several objects
- * before it samples, and its start times have only millisecond precision, which is longer than most of these spans.
+ * Records spans in the form that OpenTelemetry's exporters read. The SDK's own tracer isn't used, because it
+ * creates several objects before it makes the sampling decision. Its start times also have only millisecond
+ * precision, and most of these spans are shorter than a millisecond.
  */
 
 import {
@@ -93,7 +94,10 @@ export class RecordingTracer implements Tracer {
   }
 }
 
-/** A slice keeps its whole string in memory, and a pipeline operation's trace fields can be megabytes long. */
+/**
+ * Copies a substring, which would otherwise keep its parent string in memory. The trace fields of a pipeline
+ * operation can be megabytes long.
+ */
 function copyOf(text: string): string {
   return Buffer.from(text).toString();
 }

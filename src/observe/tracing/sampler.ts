@@ -32,11 +32,15 @@ export class Sampler {
     }
     const { followsParent, ratio } = this.#sampling;
     if (followsParent) return Number.parseInt(traceparent.charAt(54), 16) % 2 === 1;
-    // Decide by the random end of the trace ID, so that all nodes make the same decision for one trace.
+    // Base the decision on the random part of the trace ID, so that all nodes make the same decision for one
+    // trace.
     return Number.parseInt(traceparent.slice(21, 33), 16) >= (1 - ratio) * 2 ** 48;
   }
 
-  /** Draws from the geometric distribution. That is equivalent to one draw per request, but skipped requests need no draw. */
+  /**
+   * Returns the number of requests to skip, drawn from a geometric distribution. This is equivalent to one
+   * random draw per request, but cheaper.
+   */
   #nextGap(): number {
     const { ratio } = this.#sampling;
     if (ratio === 0) return Number.POSITIVE_INFINITY;
