@@ -30,7 +30,10 @@ export function tracedLink(link: Link, node: string, parent: Span | undefined): 
 
 type Handler = PeerCallHandler<CallBody['value'], PeerResponse>;
 
-/** Returns handlers that record the calls that carry a trace context, or `handlers` itself if tracing is off. */
+/**
+ * Wraps the handlers so that they record a span for each call that carries a trace context. Returns
+ * `handlers` unchanged if tracing is off.
+ */
 export function tracedHandlers(
   handlers: PeerCallHandlers,
   clock: Clock,
