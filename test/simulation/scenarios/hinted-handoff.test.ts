@@ -38,6 +38,8 @@ test.each(['lsm', 'btree'])(
     // A second write to a key is merged into its existing hint.
     await cluster.put('n1', 'k10', 'again');
     await cluster.until(() => hintsOn(cluster, 'n1') === 12 && hintsOn(cluster, 'n2') === 10);
+    // A write doesn't wait for its hint to reach the disk.
+    await cluster.advance(100);
 
     await cluster.kill('n1');
     // At this rate, the replay takes about ten seconds, so the next kill interrupts it.
