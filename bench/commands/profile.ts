@@ -22,8 +22,10 @@ export async function runProfile(session: Session, spec: LoadSpec, times: LoadTi
   const { perSecond, failures, cpuMicrosEach } = await load(throughFirstNode, spec, times);
   say(`${whole(perSecond)} operations per second, ${failures} failed`);
   say(`CPU us/op of each node, all threads: ${cpuMicrosEach?.map(Math.round).join(', ') ?? 'unknown'}`);
+  const loadEndedMs = performance.now();
   // The node writes the profile when it exits.
   await session.stop('profiled');
-  say(await profileText(profileDirectory, { lastMs: times.windowMs }));
+  const shutdownMs = performance.now() - loadEndedMs;
+  say(await profileText(profileDirectory, { lastMs: times.windowMs, shutdownMs }));
   return failures > 0 ? 1 : 0;
 }

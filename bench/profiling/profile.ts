@@ -25,8 +25,11 @@ const root = join(import.meta.dirname, '../..');
 const functionsShown = 40;
 const filesShown = 20;
 
-/** Lists the hottest functions and files in the last `lastMs` of the profile in `directory`, followed by the profile's path. */
-export async function profileText(directory: string, options: { readonly lastMs: number }): Promise<string> {
+/** Lists the hottest functions and files in the last `lastMs` before the node's shutdown, followed by the profile's path. */
+export async function profileText(
+  directory: string,
+  options: { readonly lastMs: number; readonly shutdownMs: number },
+): Promise<string> {
   const name = (await readdir(directory)).find((each) => each.endsWith('.cpuprofile'));
   if (name === undefined) throw new Error(`no .cpuprofile in ${directory}; the node did not stop cleanly`);
   const path = join(directory, name);
@@ -34,7 +37,8 @@ export async function profileText(directory: string, options: { readonly lastMs:
   const frames = new Map(profile.nodes.map((node) => [node.id, node.callFrame]));
   const byFunction = new Map<string, number>();
   const byFile = new Map<string, number>();
-  const fromMicros = profile.endTime - options.lastMs * 1000;
+  const untilMicros = profile.endTime - options.shutdownMs * 1000;
+  const fromMicros = untilMicros - options.lastMs * 1000;
   let atMicros = profile.startTime;
   let busy = 0;
   for (const [index, id] of profile.samples.entries()) {
@@ -43,6 +47,7 @@ export async function profileText(directory: string, options: { readonly lastMs:
     atMicros += micros;
     // Skip startup and module compilation.
     if (atMicros < fromMicros) continue;
+    if (atMicros > untilMicros) break;
     if (frame === undefined || frame.functionName === '(idle)') continue;
     busy += micros;
     const file = fileOf(frame.url);
