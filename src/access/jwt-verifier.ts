@@ -55,8 +55,8 @@ export class JwtVerifier implements BackgroundService {
   }
 
   /**
-   * Returns a promise that resolves once the token is verified, or undefined if the result is cached or too many checks are in
-   * progress.
+   * Returns a promise that resolves once the token is verified. Returns undefined if the result is cached or
+   * too many checks are in progress.
    */
   verify(token: string): Promise<void> | undefined {
     const name = hash('sha256', token);

@@ -37,7 +37,7 @@ export class KeySet {
   #keys: JWTVerifyGetKey | undefined;
   #version = 0;
   #count = 0;
-  /** When the keys were last loaded. Initially, when the node started. */
+  /** When the keys were last loaded. Before the first load, this is the node's startup time. */
   #loadedMs: number;
   #failure: string | undefined;
   /** When the last read started. */

@@ -84,7 +84,7 @@ export class ClusterLayout implements Layout {
   #newest: number;
   #later = Promise.withResolvers<void>();
 
-  /** Starts with map 1. */
+  /** Creates the layout from the initial cluster map, version 1. */
   constructor(config: Pick<Config, 'node' | 'members' | 'cluster' | 'buckets'>, hash64: Hash64) {
     const own = config.members.find(({ id }) => id === config.node);
     assert(own !== undefined, `${config.node} is a member`);

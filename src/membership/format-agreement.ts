@@ -114,8 +114,10 @@ export class FormatAgreement {
   }
 
   /**
-   * Call this once peers have accepted this node's configuration. An older release can't start with a configuration that requires a
-   * newer format, so that format needs no negotiation. The first local CRDT update then doesn't wait for other regions.
+   * Adopts the storage format that the initial configuration requires. Call this once peers have accepted
+   * this node's configuration. An older release can't start with a configuration that requires a newer
+   * format, so that format needs no negotiation. As a result, the first local CRDT update doesn't have to
+   * wait for other regions.
    */
   #adoptFoundingFormat(): void {
     const format = this.#deps.foundingFormat(!this.#needsWitnesses || this.#deps.peers.hasJoined);

@@ -75,14 +75,18 @@ export class EpochClosing {
   }
 
   /**
-   * Discards the history that tracks which epochs this node has received in full. Call this after a cluster map change, which may
-   * add keys with unknown history, and after corruption, which may lose writes.
+   * Discards the history that tracks which epochs this node has received in full. Call this after a cluster
+   * map change, because the node may have gained keys whose history it doesn't know. Also call it after
+   * corruption is found, because writes may have been lost.
    */
   resetHistory(): void {
     this.#history = new CompleteHistory(this.#options);
   }
 
-  /** Whether to try compacting the clock of a record that was read from disk. This covers keys that are never written again. */
+  /**
+   * Whether to try compacting the clock of a record that was read from disk. Without this check, a key that
+   * is never written again would keep its long clock.
+   */
   shouldClose(recordKey: Uint8Array, record: Uint8Array): boolean {
     const { layout } = this.#deps;
     // The second byte is the number of clock entries, if there are fewer than 128.

@@ -64,7 +64,7 @@ export interface AdministrationDependencies extends RecoveryDependencies {
 /** The maximum number of attempts at a bucket or access change. If another proposal wins, the change is retried on the new map. */
 const attemptsMax = 5;
 
-/** What a member lacks if it can't read a storage format. */
+/** The name of the feature that each storage format introduced, for error messages. */
 const featureNames: ReadonlyMap<number, string> = new Map([
   [clusterMapFormat, 'cluster maps'],
   [regionsFormat, 'regions'],
@@ -139,7 +139,8 @@ export class ClusterAdministration implements Administration {
     const planned = planChange(layout.locatedMap, plan.request, layout.hash64);
     if (planned.kind === 'refused') return planned;
     const { lost = [] } = plan.request;
-    // A region that was only cut off may have come back since the plan was made.
+    // Check again that the lost nodes are down. Their region may only have been disconnected, and may have
+    // come back since the plan was made.
     const alive = regionsGivenUp(map, lost).length > 0 ? this.#alive(lost) : undefined;
     if (alive !== undefined) return alive;
     // If the new plan omits a node that was joining, mark that node's store as lost. Otherwise the node could join later with stale
@@ -209,7 +210,8 @@ export class ClusterAdministration implements Administration {
       // Either an earlier attempt or an identical request created the bucket, and both count as success.
       mayBeApplied && hasBucket(map, bucket) ? { kind: 'unchanged' } : addBucket(map, bucket),
     );
-    // A caller that loses a race uses the bucket next, possibly before the winner has notified every member.
+    // If a concurrent request created the bucket first, this caller will probably use the bucket right away.
+    // Distribute the map first, because the other request may not have notified every member yet.
     const { map } = this.#deps.layout;
     if (outcome.kind === 'refused' && map.present.buckets.some(({ name }) => name === bucket.name))
       await this.#distribute(map);
@@ -269,7 +271,7 @@ export class ClusterAdministration implements Administration {
     return outcome ?? rejected('unreachable', 'other changes were decided first; try again');
   }
 
-  /** Waits until every available member has a map that another request may still be distributing. */
+  /** Waits until every available member has the map. Another request may still be distributing it. */
   async #distribute(map: ClusterMap): Promise<void> {
     // Each member builds the first map from its own configuration.
     if (map.number === 1) return;

@@ -111,7 +111,8 @@ export function lastStoresOf(
   nodes: readonly NodeId[],
 ): readonly number[] {
   const { deciders, voters = [] } = layout.map;
-  // This node may never have reached a member in another region. The ballot floor rises only if the lost store is named.
+  // Fall back to the stores in the map, because this node may never have connected to a member in another
+  // region. The ballot floor is raised only if the new map lists the lost store.
   const named = hasRegions(layout.map) ? [...deciders, ...voters] : deciders;
   return nodes.flatMap((id) => lastStoreOf(id) ?? named.find(({ node }) => node === id)?.store ?? []);
 }

@@ -23,9 +23,12 @@ export type ComparedScope = 'owned' | 'held' | 'held-by-peer';
 
 export interface HeldPartition {
   readonly id: PartitionId;
-  /** The indexes of the trees to maintain. There is one for each replication factor that makes this node a replica. */
+  /**
+   * The indexes of the trees to maintain. There is one for each owner class in which this node is a replica
+   * of the partition.
+   */
   replicaIn: readonly number[];
-  /** One tree per replication factor. */
+  /** One tree per owner class. */
   trees: readonly PartitionTree[];
   /** The index of this partition in the tables. */
   slot: number;

@@ -1,6 +1,7 @@
 /**
- * Maintains the Merkle trees of this node's records on every write. Each replication factor in use has its own set of trees,
- * because it has its own replicas. core/repair/merkle-tree.ts defines the tree, and held-partitions.ts tracks the partitions.
+ * Maintains the Merkle trees of this node's records on every write. Each owner class in use has its own set
+ * of trees, because it has its own replicas. core/repair/merkle-tree.ts defines the tree, and
+ * held-partitions.ts tracks the partitions.
  */
 
 import { mapKeyOf } from '../../core/bytes.ts';
@@ -51,7 +52,10 @@ export interface ReplicaTreesDependencies
   readonly isAged: (recordKey: Uint8Array, record: Uint8Array) => boolean;
   /** Called when a tree rebuilt from disk differs from the one in memory, which indicates disk corruption or a bug. */
   readonly onRepaired: (partition: PartitionId) => void;
-  /** Called with background storage errors. It doesn't need to stop the node, because the store's error listeners do that. */
+  /**
+   * Called with background storage errors. The callback doesn't need to stop the node, because the store's
+   * error listeners do that.
+   */
   readonly onError: (error: unknown) => void;
 }
 
@@ -162,7 +166,8 @@ export class ReplicaTrees implements BackgroundService {
   layoutChanged(): void {
     const { gone, areRulesNew } = this.#held.follow();
     for (const held of areRulesNew ? [...gone, ...this.#held.all] : gone) {
-      // Remove the saved trees before the next write makes them stale, or a later map could make the stale trees look valid.
+      // Remove the saved trees before the next write makes them stale. Otherwise, a later map could make the
+      // stale trees look valid.
       if (held.stored) this.#forget(held);
     }
     if (this.#started && !this.#stopping.signal.aborted) this.#readIncomplete();
@@ -273,7 +278,8 @@ export class ReplicaTrees implements BackgroundService {
     const held = this.#held.of(partitionOf(tokenOf(this.#deps.hash64, recordKey), this.#options.partitions));
     if (held === undefined || held.rebuild !== undefined) return;
     const { damaged: corrupt = new Set() } = held;
-    // Skip records that the last rebuild already found corrupt. If it found too many to track, wait for the periodic rebuild.
+    // Skip records that the last rebuild already found corrupt. If that rebuild found too many to track, wait
+    // for the periodic rebuild.
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
@@ -284,8 +290,9 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * Returns the partitions shared with `peer`, in ascending order, or none for an unknown peer or owner class. Under a given
-   * cluster map, this is always the same array, and both nodes compute the same list.
+   * Returns the partitions shared with `peer`, in ascending order. The list is empty if the peer or the owner
+   * class is unknown. Both nodes compute the same list, and the same array is returned until the cluster map
+   * changes.
    */
   sharedPartitions(peer: NodeId, ownerClass: OwnerClass, scope: ComparedScope): readonly PartitionId[] {
     return this.#held.sharedWith(peer, ownerClass, scope);
@@ -309,8 +316,9 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * Lists up to `limit` keys under the leaves, with their record digests, in one scan of the partition. The scan starts after the
-   * record key `after`, or at the beginning if that is empty. Omits aged tombstones. Rejects with EngineError.
+   * Lists up to `limit` keys under the leaves, with their record digests, in one scan of the partition. The
+   * scan starts after the record key `after`, or at the beginning if `after` is empty. Omits aged tombstones.
+   * Rejects with EngineError.
    */
   async leafEntries(
     ownerClass: OwnerClass,
@@ -342,7 +350,9 @@ export class ReplicaTrees implements BackgroundService {
     return tree !== undefined && tree === buckets.ofClass(ownerClass);
   }
 
-  /** Returns a partition's trees, one per replication factor, or `undefined` if they are incomplete or being rebuilt. */
+  /**
+   * Returns a partition's trees, one per owner class, or `undefined` if they are incomplete or being rebuilt.
+   */
   treesOf(partition: PartitionId): readonly PartitionTree[] | undefined {
     const held = this.#held.of(partition);
     return held !== undefined && isComplete(held) && held.rebuild === undefined ? held.trees : undefined;
@@ -366,8 +376,9 @@ export class ReplicaTrees implements BackgroundService {
   async #work(): Promise<void> {
     const { env, onError } = this.#deps;
     for (let done = 0, keysRead = this.#keysRead; ; done++) {
-      // Yield before the first partition so that the caller can continue, and after each nonempty one. Empty partitions are read in
-      // batches, because a joining node must read thousands of them before anti-entropy can start.
+      // Yield before the first partition so that the caller can continue. Also yield after each nonempty
+      // partition. Empty partitions are read in batches, because a joining node must read thousands of them
+      // before anti-entropy can start.
       if (done % emptyPerTick === 0 || this.#keysRead > keysRead) {
         keysRead = this.#keysRead;
         await yieldToEventLoop(env.timers);

@@ -1,8 +1,10 @@
 /**
- * Lets hints go first when a region comes back. A hint names its key, so replaying it is cheaper than finding the key in an exchange,
- * and running both at once would send the record twice.
+ * Postpones anti-entropy until hints have been replayed to a region that has come back. A hint identifies its
+ * key, so replaying it is cheaper than finding the key in an exchange. Running both at once would send the
+ * record twice.
  *
- * The wait always ends: it lasts only while the number of hints keeps reaching new lows.
+ * The wait always ends, because it continues only while the number of hints keeps falling below its previous
+ * minimum.
  */
 
 import type { NodeId } from '../../core/identity.ts';
@@ -17,12 +19,15 @@ export interface HintBacklogDependencies {
   readonly isUp: (node: NodeId) => boolean;
 }
 
-/** How long the backlog may fail to shrink before exchanges resume. */
+/** Exchanges resume if the backlog hasn't shrunk for this long. */
 const stalledMs = 3_000;
 
 export class HintBacklog {
   readonly #deps: HintBacklogDependencies;
-  /** For each region that has come back, the lowest number of hints since then and when it was seen. */
+  /**
+   * For each region that has come back, the smallest backlog seen since its return, and the time at which
+   * that backlog was seen.
+   */
   readonly #lows = new Map<string, { readonly count: number; readonly atMs: number }>();
 
   constructor(dependencies: HintBacklogDependencies) {

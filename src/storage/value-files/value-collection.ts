@@ -114,7 +114,10 @@ export class ValueCollection implements BackgroundService {
     return await this.#rewrite(file, keptShare * this.#deps.fileBytesMax);
   }
 
-  /** Moves a file's live values and removes the file, unless they take up `liveBytesMax` or more. Returns whether it was removed. */
+  /**
+   * Moves a file's live values and removes the file. Does nothing if the live values take up `liveBytesMax`
+   * or more. Returns whether the file was removed.
+   */
   async #rewrite(file: number, liveBytesMax: number): Promise<boolean> {
     const left = await this.#leftOf(file, liveBytesMax);
     if (left === undefined) return false;
