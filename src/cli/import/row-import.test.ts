@@ -314,3 +314,9 @@ test.each([
   expect(text).toBe(`key,value\n${line}\n`);
   expect((await read(text)).entries).toEqual([`${key}=${value}`]);
 });
+
+test('spaces around a key are kept, with one warning', async () => {
+  const { entries, notes } = await read('key,value\n1,a\n 2 ,b\n3 ,c\n');
+  expect(entries).toEqual(['1=a', ' 2 =b', '3 =c']);
+  expect(notes.slice(1)).toEqual([expect.stringContaining('line 3: the key " 2 " starts or ends with')]);
+});

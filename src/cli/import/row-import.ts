@@ -52,6 +52,7 @@ export class RowImport {
   readonly #options: RowImportOptions;
   /** The row numbers of the writes in progress, in ascending order. */
   readonly #open = new RenewedSet<number>();
+  #hasPaddedKey = false;
   #rows = 0;
   #described = '';
   /** The values of `isWholeRow` that have occurred in any input. */
@@ -100,6 +101,7 @@ export class RowImport {
         if ('problem' in entry) this.#reject(input, entry);
         else {
           this.#checkForm(input, entry, (mapper as RowMapper).latest.isWholeRow);
+          if (format === 'csv' || format === 'tsv') this.#checkSpaces(input, entry);
           this.#write(input, entry, this.#rows - 1);
         }
       }
@@ -111,6 +113,15 @@ export class RowImport {
   #describe({ name }: Input, description: string): void {
     if (description !== this.#described) this.#options.note(`${name}: ${description}`);
     this.#described = description;
+  }
+
+  /** Warns once about spaces around a key, which are easy to miss in a table. */
+  #checkSpaces({ name }: Input, entry: Entry): void {
+    if (this.#hasPaddedKey || (entry.key[0] !== 0x20 && entry.key.at(-1) !== 0x20)) return;
+    this.#hasPaddedKey = true;
+    this.#options.note(
+      `warning: ${name}, line ${entry.line}: the key ${keyText(entry)} starts or ends with a space, which is stored as part of the key. If that is a mistake, remove the spaces from the file`,
+    );
   }
 
   /** Warns once if some values are whole rows and others are a single field. */
