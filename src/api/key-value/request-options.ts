@@ -198,6 +198,9 @@ export const blindWrites: Readonly<Record<BlindWrite, WireBlindWrite>> = {
 /** The maximum TTL: 100 years of 365.25 days, in microseconds. */
 export const ttlMicrosMax: number = 100 * 365.25 * 86_400 * 1_000_000;
 
+const withoutExpiry =
+  'to store a value that does not expire, omit it from a put in a bucket without a default TTL';
+
 export type WireExpiry =
   | { readonly $case: 'ttl'; readonly value: Duration }
   | { readonly $case: 'expireTime'; readonly value: Timestamp }
@@ -214,18 +217,14 @@ export function expiryOf(wire: WireExpiry, bucket: Bucket, nowMicros: number): E
     case 'ttl': {
       const micros = microsOfDuration(wire.value, 'ttl');
       if (!(micros > 0)) throw invalid('ttl', 'must be greater than zero');
-      if (micros > ttlMicrosMax)
-        throw invalid('ttl', 'must be at most 100 years; set "never" for a value that does not expire');
+      if (micros > ttlMicrosMax) throw invalid('ttl', `must be at most 100 years; ${withoutExpiry}`);
       return { kind: 'at', micros: nowMicros + micros };
     }
     case 'expireTime': {
       const micros = microsOfTimestamp(wire.value, 'expire_time');
       if (!(micros >= 0)) throw invalid('expire_time', 'must not be before 1970');
       if (micros > nowMicros + ttlMicrosMax) {
-        throw invalid(
-          'expire_time',
-          'must be at most 100 years in the future; set "never" for a value that does not expire',
-        );
+        throw invalid('expire_time', `must be at most 100 years in the future; ${withoutExpiry}`);
       }
       return { kind: 'at', micros };
     }
