@@ -6,6 +6,7 @@ import { type Codec, jsonCodec } from './codec.ts';
 import type { DeletePrefixOptions } from './delete-prefix.ts';
 import { ConflictError, InvalidArgument, KindredError, ownDetail } from './error.ts';
 import type { KeyState } from './found-key.ts';
+import { rejectRounding } from './json.ts';
 import type { CallOptions, Expiry, Key, ReadOptions, WriteOptions } from './options.ts';
 import { jsonSetUnion, lastWriter, type Resolver } from './resolver.ts';
 import type { ScanOptions } from './scan.ts';
@@ -97,6 +98,7 @@ export class Bucket<T> {
   readonly name: string;
   readonly #calls: BucketCalls;
   readonly #codec: Codec<T>;
+  readonly #isJson: boolean;
   readonly #resolver: ValueResolver<T> | undefined;
 
   /** Use `Client.bucket`. */
@@ -111,6 +113,7 @@ export class Bucket<T> {
     this.name = name;
     this.#calls = calls;
     this.#codec = options.codec ?? jsonCodec();
+    this.#isJson = options.codec === undefined;
     this.#resolver = options.resolver;
   }
 
@@ -202,16 +205,24 @@ export class Bucket<T> {
     return result && this.#decode(key, result, false);
   }
 
-  /** Yields the keys under a prefix with their values. The keys of a group arrive in byte order, and others in arbitrary order. */
+  /**
+   * Yields the keys under a prefix with their values. The keys of a group arrive in byte order, and others in arbitrary order. If
+   * some values can't be decoded or resolved, it yields all the others and then throws the first error.
+   */
   async *list(
     prefix: Key = '',
     options: BucketListOptions = {},
   ): AsyncGenerator<BucketEntry<T>, void, undefined> {
     checkOptions(options, shapes.typedList, false);
+    let unreadable: KindredError | undefined;
     for await (const { text, state } of this.#calls.client.scanValues(this.name, { ...options, prefix })) {
-      const value = await this.#valueOf(text, state);
+      const value = await this.#valueOf(text, state).catch((error: unknown): undefined => {
+        if (!(error instanceof KindredError)) throw error;
+        unreadable ??= error;
+      });
       if (value !== undefined) yield { key: text, value };
     }
+    if (unreadable !== undefined) throw unreadable;
   }
 
   /**
@@ -310,7 +321,9 @@ export class Bucket<T> {
 
   #decode(key: Key, stored: Value, isWrite: boolean): T {
     try {
-      return this.#codec.decode(stored);
+      const value = this.#codec.decode(stored);
+      if (isWrite && this.#isJson) rejectRounding(stored.text());
+      return value;
     } catch (cause) {
       throw this.#undecodable(key, cause, isWrite);
     }

@@ -1,3 +1,4 @@
+import { parseJson, stringifyJson } from './json.ts';
 import { Value, type ValueLike } from './value.ts';
 
 /** Converts between your values and the bytes that Kindred stores. */
@@ -12,7 +13,7 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 /** Returns the default codec, which stores JSON. It doesn't check that a stored value matches `T`. */
 export function jsonCodec<T>(): Codec<T> {
   return {
-    encode: (value) => Value.json(value),
-    decode: ({ data }) => JSON.parse(utf8.decode(data)) as T,
+    encode: (value) => new Value(stringifyJson(value), { contentType: 'application/json' }),
+    decode: ({ data }) => parseJson(utf8.decode(data)) as T,
   };
 }

@@ -6,6 +6,7 @@ import type { Client } from './client.ts';
 import { type CompareResult, exact } from './condition.ts';
 import { InvalidArgument, KindredError, ownDetail } from './error.ts';
 import { acquireLease, type HolderWrite, Lease, type LeaseKey } from './lease.ts';
+import { resolvedOrAborted } from './waiting.ts';
 
 /** Options for acquiring a lock. */
 export interface LockOptions {
@@ -25,6 +26,8 @@ export interface LockOptions {
 export type LockClient = Pick<Client, 'putIfAbsent' | 'touch' | 'delete'>;
 
 const TTL_MS_DEFAULT = 10_000;
+/** How long a failed acquisition waits for its cleanup, in case the program closes the client next. */
+const CLEANUP_WAIT_MS = 250;
 
 /**
  * A lock that is held until it is released or lost. A paused process may not notice that its lock has expired, so send `token` with
@@ -85,10 +88,15 @@ export async function acquireLock(
   // A response that arrives after the lock has expired is useless.
   const call = { ttlMs, timeoutMs: Math.min(timeoutMs, ttlMs), signal };
   const key = new LockKey(client, { bucket, name, holder }, call);
-  const result = await acquireLease(key, { ttlMs, waitMs, signal });
-  if (result instanceof Lease) return new Lock(key, result);
-  if (result.failure === undefined) throw heldByOther(name, key.lastPut, result.tries);
-  throw (result.isUncertain ? key.uncertainPut : undefined) ?? result.failure;
+  try {
+    const result = await acquireLease(key, { ttlMs, waitMs, signal });
+    if (result instanceof Lease) return new Lock(key, result);
+    if (result.failure === undefined) throw heldByOther(name, key.lastPut, result.tries);
+    throw (result.isUncertain ? key.uncertainPut : undefined) ?? result.failure;
+  } catch (error) {
+    await resolvedOrAborted(key.abandon(), new AbortController().signal, CLEANUP_WAIT_MS);
+    throw error;
+  }
 }
 
 interface LockCall {
@@ -132,7 +140,10 @@ class LockKey implements LeaseKey<KindredError> {
       if (error instanceof KindredError && this.isUncertain(error)) this.uncertainPut = error;
       throw explained(error, this.#bucket);
     }
-    if (!this.lastPut.applied) return 'held';
+    if (!this.lastPut.applied) {
+      this.uncertainPut = undefined;
+      return 'held';
+    }
     return this.lastPut.report.replayed ? 'replayed' : 'applied';
   }
 
@@ -154,6 +165,20 @@ class LockKey implements LeaseKey<KindredError> {
       await this.#client.delete(this.#bucket, this.name, options);
     } catch (error) {
       if (!isOver(error)) throw error;
+    }
+  }
+
+  /** Releases the lock if a failed acquisition may have taken it. Resending an uncertain put reveals whether it was applied. */
+  async abandon(): Promise<void> {
+    try {
+      if (this.uncertainPut !== undefined) {
+        const options = { ...this.#call, signal: undefined, requestId: this.uncertainPut.requestId };
+        this.lastPut = await this.#client.putIfAbsent(this.#bucket, this.name, this.#holder, options);
+      }
+      if (this.lastPut?.applied) await this.release();
+    } catch (error) {
+      // The caller gets the error that ended the acquisition, and the lock expires after its TTL.
+      if (!(error instanceof KindredError)) throw error;
     }
   }
 

@@ -1,3 +1,4 @@
+import { parseJson, rejectRounding, stringifyJson } from './json.ts';
 import { Value, type ValueLike } from './value.ts';
 import { compareWritten, type Version } from './version.ts';
 
@@ -19,11 +20,12 @@ export const lastWriter: Resolver = (versions) => {
  * An item that one writer removed reappears if a concurrent writer kept it.
  */
 export const jsonSetUnion: Resolver = (versions) => {
-  const items = new Map<string, unknown>();
+  const items = new Set<string>();
   for (const version of versions) {
     if (version.kind === 'deleted') continue;
-    for (const item of version.value.json<readonly unknown[]>()) items.set(JSON.stringify(item), item);
+    const text = version.value.text();
+    for (const item of parseJson(text) as readonly unknown[]) items.add(stringifyJson(item));
+    rejectRounding(text);
   }
-  const sorted = [...items].sort(([a], [b]) => (a < b ? -1 : 1));
-  return Value.json(sorted.map(([, item]) => item));
+  return new Value(`[${[...items].sort().join(',')}]`, { contentType: 'application/json' });
 };

@@ -1,5 +1,6 @@
 /** Typed buckets, bucket creation and the other behavior that depends on how a real node responds. */
 
+import { setImmediate } from 'node:timers/promises';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { RealCluster } from '../../../test/support/clusters/real-cluster.ts';
 import {
@@ -111,7 +112,7 @@ describe('a typed bucket', () => {
       outcome: 'NOT_APPLIED',
       cause: expect.any(SyntaxError),
     });
-    await expect(client.bucket('default').put('big', 1n)).rejects.toThrow(
+    await expect(client.bucket('default').put('big', Number.NaN)).rejects.toThrow(
       'cannot encode the value of key "big"',
     );
   });
@@ -178,6 +179,56 @@ describe('a typed bucket', () => {
       'mixed/raced': expect.stringContaining('2 siblings'),
     });
   });
+});
+
+describe('the JSON codec', () => {
+  test.each([
+    Number.POSITIVE_INFINITY,
+    new Map([[1, 2]]),
+    new Set([1]),
+    Uint8Array.of(1),
+    new Date(''),
+    undefined,
+  ])('rejects %s', (item) => {
+    expect(() => client.bucket('default').encode('k', { a: [0, item] })).toThrow('$.a[1] ');
+  });
+
+  test('returns the numbers that it stored', async () => {
+    const value = [2 ** 60, 2n ** 60n, -(10n ** 30n) - 1n, 1e300, 0.1 + 0.2, '\\" 1234567890123456789'];
+    await client.bucket('default').put('numbers', value);
+    expect(await client.bucket('default').update('numbers', (same) => same)).toEqual(value);
+  });
+
+  test('keeps large integers apart in a union', async () => {
+    const { context } = await client.get('default', 'ids');
+    for (const last of '89') await client.put('default', 'ids', `[123456789012345678${last}]`, { context });
+    const ids = another({ resolvers: { default: jsonSetUnion } }).bucket('default');
+    expect(await ids.get('ids')).toEqual([1234567890123456788n, 1234567890123456789n]);
+  });
+});
+
+test('a typed update without a resolver reports the siblings that it creates', async () => {
+  const bucket = client.bucket<number>('default');
+  const update = bucket.update('unmerged', () => bucket.put('unmerged', 1).then(() => 2));
+  expect(await failureOf(update)).toMatchObject({ name: 'ConflictError', outcome: 'APPLIED' });
+});
+
+test('a lock is free after its acquisition is aborted at any step', async () => {
+  const abortedAfter = async (ticks: number): Promise<boolean> => {
+    const abort = new AbortController();
+    const options = { ttlMs: HOUR_MS, signal: abort.signal };
+    const acquiring = client.lock('exact', 'aborted', options).catch((error: Error) => error);
+    for (let tick = 0; tick < ticks; tick++) await setImmediate();
+    abort.abort();
+    const result = await acquiring;
+    if (result instanceof Error) expect(result.name).toBe('AbortError');
+    else await result.release();
+    await (await client.lock('exact', 'aborted', { waitMs: 10_000 })).release();
+    return result instanceof Error;
+  };
+  let ticks = 0;
+  while (await abortedAfter(ticks)) ticks += 1 + (ticks >> 1);
+  expect(ticks).toBeGreaterThan(0);
 });
 
 test('ensureBucket accepts QUORUM as the level of a linearizable bucket', async () => {

@@ -1,6 +1,6 @@
 /** Typed buckets, bucket creation and held watches. */
 
-import type { Client } from '../src/index.ts';
+import { type Client, lastValue } from '../src/index.ts';
 import { bytes, type Json, UnknownRequest } from './json.ts';
 
 export async function typed(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
@@ -10,6 +10,8 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
     resolver: resolver && ((values) => [...new Set(values.flat())].sort()),
   });
   switch (method) {
+    case 'order':
+      return order(client, request);
     case 'get':
       return { value: (await bucket.get(bytes(key), { signal })) ?? null };
     case 'getMany':
@@ -33,6 +35,42 @@ export async function typed(client: Client, request: Json, signal: AbortSignal):
     default:
       throw new UnknownRequest(`no method "${method}"`);
   }
+}
+
+const sample = {
+  id: 1234567890123456789n,
+  paid: false,
+  note: '<é😀>',
+  price: 0.1,
+  coupon: null,
+  tags: [],
+  counts: { a: 1 },
+  items: [{ name: 'tea' }],
+};
+
+async function order(client: Client, { action, bucket, key }: Json): Promise<Json> {
+  const orders = client.bucket<typeof sample>(bucket, {
+    resolver: (all) => ({ ...lastValue(all), items: all.flatMap(({ items }) => items) }),
+  });
+  if (action === 'put' || action === 'putNaN') {
+    await orders.put(bytes(key), action === 'put' ? sample : { ...sample, price: Number.NaN });
+    return {};
+  }
+  if (action === 'list') {
+    const keys: string[] = [];
+    try {
+      for await (const entry of orders.list()) keys.push(entry.key);
+      return { keys, errors: 0 };
+    } catch {
+      return { keys, errors: 1 };
+    }
+  }
+  const { id } = await orders.update(bytes(key), (old = sample) =>
+    action === 'pay'
+      ? { ...old, paid: true, items: [...old.items, { name: 'receipt' }] }
+      : { ...old, items: old.items.with(0, { ...old.items[0], name: 'coffee' }) },
+  );
+  return { id: String(id) };
 }
 
 export async function ensureBucket(client: Client, request: Json, signal: AbortSignal): Promise<Json> {
