@@ -17,6 +17,8 @@ const (
 	backoffMax  = time.Second
 )
 
+const closedMessage = "the client is closed"
+
 // An operation describes the call that is being attempted.
 type operation struct {
 	name  string
@@ -69,7 +71,9 @@ func (a *attempts) failed(f failure, ended error) *Error {
 		e.Message = a.connectFailureMessage(f.connectFailure)
 	}
 	if f.detail == nil {
-		e.cause = ended
+		if e.cause = ended; ended == ErrClosed {
+			e.Message = closedMessage
+		}
 	} else {
 		e.Reason = Reason(f.detail.GetReason())
 		e.SafeToRetry = f.detail.GetSafeToRetry()
@@ -96,6 +100,9 @@ func (a *attempts) connectFailureMessage(cause *connectFailure) string {
 // interruptedBy sets the error's code and cause from err, which interrupted the wait between attempts.
 func (e *Error) interruptedBy(err error) *Error {
 	e.Code, e.cause = codeOf(err), err
+	if err == ErrClosed {
+		e.Message = closedMessage
+	}
 	return e
 }
 

@@ -120,10 +120,10 @@ func (c *Client) BatchWrite(ctx context.Context, mutations []Mutation, opts ...W
 	}
 	for i, mutation := range mutations {
 		op.key, b.keys[i] = mutation.key, mutation.key
-		if err := op.invalid(mutation.value); err != nil {
+		all[i], b.ids[i] = mutation.proto(options, i)
+		if err := cmp.Or(op.invalid(mutation.value), op.invalidTTL(all[i].GetPut())); err != nil {
 			b.invalid = fmt.Errorf("mutations[%d]: %w", i, err)
 		}
-		all[i], b.ids[i] = mutation.proto(options, i)
 	}
 	return slices.Values(slices.Collect(b.items(ctx)))
 }

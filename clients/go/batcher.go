@@ -254,7 +254,6 @@ func resultMatches(op *kindredv1.Operation, result *kindredv1.OperationResult) b
 // decodable reports whether a node can decode a request's 64-bit integers. If it can't, it fails the whole stream.
 func decodable(op *kindredv1.Operation) bool {
 	const limit = 1 << 53
-	revision := max(op.GetPut().GetCondition().GetRevision(), op.GetDelete().GetCondition().GetRevision())
 	seconds := op.GetPut().GetExpireTime().GetSeconds()
-	return revision < limit && -limit < seconds && seconds < limit
+	return -limit < seconds && seconds < limit
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -216,9 +215,6 @@ func TestBatchingSendsSomeCallsAlone(t *testing.T) {
 	mustPut(metadata.AppendToOutgoingContext(t.Context(), "traceparent", "1"), t, c, "metadata", 1)
 	mustPut(t.Context(), t, c, "large value", batchedRequestBytesMax)
 	mustPut(t.Context(), t, c, "undecodable time", 1, WithExpireTime(time.Unix(1<<60, 0)))
-	if _, err := c.CompareAndDelete(t.Context(), "b", "undecodable revision", IfRevision(math.MaxUint64)); err != nil {
-		t.Fatal(err)
-	}
 	for _, key := range []string{"large", "after a large response"} {
 		if _, err := c.Get(t.Context(), "b", key); err != nil {
 			t.Fatal(err)

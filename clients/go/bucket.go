@@ -2,7 +2,6 @@ package kindred
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"iter"
 	"slices"
@@ -24,16 +23,6 @@ type Codec[T any] interface {
 	Decode(data []byte) (T, error)
 	// ContentType returns the [Value.ContentType] to store with each value.
 	ContentType() string
-}
-
-type jsonCodec[T any] struct{}
-
-func (jsonCodec[T]) Encode(value T) ([]byte, error) { return json.Marshal(value) }
-func (jsonCodec[T]) ContentType() string            { return "application/json" }
-
-func (jsonCodec[T]) Decode(data []byte) (value T, err error) {
-	err = json.Unmarshal(data, &value)
-	return value, err
 }
 
 // A Bucket reads and writes values of type T in one bucket or key group. It is safe for concurrent use.
@@ -143,7 +132,8 @@ func (b *Bucket[T]) Delete(ctx context.Context, key string, opts ...DeleteOption
 
 // Update reads a key, stores the result of the change function, and returns the key's new value. The function may be
 // called more than once, and an error from it cancels the update. In a linearizable bucket, Update is a compare-and-set
-// loop. See [Client.Update] for other buckets.
+// loop. See [Client.Update] for other buckets. Without a resolver, an update that creates siblings returns a
+// [*ConflictError] with Applied set. With the JSON codec, the value keeps the fields that T doesn't know.
 //
 // The key keeps its expiry, and a new key gets the bucket's TTL. To set the expiry instead, pass [WithTTL] or
 // [WithExpireTime].
@@ -160,9 +150,12 @@ func (b *Bucket[T]) Update(
 			return Keep(), err
 		}
 		encoded, err := b.encode(key, written)
+		if codec, isJSON := b.codec.(jsonCodec[T]); isJSON && found && err == nil {
+			encoded.Data, err = codec.keepUnknown(encoded.Data, stored.Data)
+		}
 		return Store(encoded), err
 	}, nil)
-	u.resolver, u.expiry, u.createsWithDefaultTTL = b.resolver(), WithKeptExpiry(), true
+	u.resolver, u.expiry, u.typed = b.resolver(true), WithKeptExpiry(), true
 	for _, opt := range expiry {
 		u.expiry = opt
 	}
@@ -291,9 +284,9 @@ func (b *Bucket[T]) Watch(ctx context.Context, prefix string, opts ...WatchOptio
 	}
 }
 
-func (b *Bucket[T]) resolver() Resolver {
+func (b *Bucket[T]) resolver(writes bool) Resolver {
 	if b.merge != nil {
-		return mergeDecoded(b.codec, b.merge)
+		return mergeDecoded(b.codec, b.merge, writes)
 	}
 	return b.client.options.resolvers[Key{Bucket: b.name}.bucketName()]
 }
@@ -304,7 +297,7 @@ func (b *Bucket[T]) resolve(key string, state GetResult) (value T, found bool, e
 	case *Found:
 		return b.decode(key, &state.Value)
 	case *Conflict:
-		resolver := b.resolver()
+		resolver := b.resolver(false)
 		if resolver == nil {
 			return value, false, &ConflictError{Key: Key{b.name, key}, Versions: state.Versions, Context: state.Context, read: true}
 		}

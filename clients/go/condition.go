@@ -2,11 +2,15 @@ package kindred
 
 import (
 	"context"
+	"fmt"
 
 	"google.golang.org/grpc"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
+
+// revisionMax is the highest revision that a server can represent.
+const revisionMax = 1<<53 - 1
 
 // A Condition is a test that must be true for a write to be applied in a linearizable bucket. The test and the write
 // are atomic.
@@ -112,6 +116,9 @@ var linearizableOptions = []WriteOption{WithConsistency(Linearizable), WithHando
 func (c Condition) invalid(op operation, value Value) error {
 	if c.message == nil {
 		return invalidArgument(op, "condition", "must be IfAbsent, IfPresent, IfRevision or IfData")
+	}
+	if revision := c.message.GetRevision(); revision > revisionMax {
+		return invalidArgument(op, "condition.revision", fmt.Sprintf("no key can have revision %d; pass the Revision of an earlier result", revision))
 	}
 	return op.invalid(value)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -225,7 +226,10 @@ func (e *Error) Error() string {
 		b.WriteString("; may have been applied")
 	}
 	if e.Attempts > 1 {
-		fmt.Fprintf(&b, "; %d attempts, last at %s", e.Attempts, e.Endpoint)
+		fmt.Fprintf(&b, "; %d attempts", e.Attempts)
+		if e.Endpoint != "" {
+			fmt.Fprintf(&b, ", last at %s", e.Endpoint)
+		}
 	}
 	return b.String()
 }
@@ -234,10 +238,14 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.cause }
 
 // Is reports whether target is the sentinel for the error's reason. If the outcome is unknown, [ErrOutcomeUnknown] also
-// matches.
+// matches. Every timeout matches [context.DeadlineExceeded].
 func (e *Error) Is(target error) bool {
 	if target == ErrOutcomeUnknown {
 		return e.Outcome == OutcomeUnknown
+	}
+	if target == context.DeadlineExceeded {
+		// gRPC or the server can notice the deadline just before the context does.
+		return e.Code == codes.DeadlineExceeded
 	}
 	reason, ok := target.(reasonError)
 	return ok && Reason(reason) == e.Reason
@@ -272,7 +280,7 @@ func (e *ConflictError) Error() string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "kindred: update of %q in bucket %q: ", e.Key.Key, e.Key.normal().Bucket)
-	if len(e.Versions) > 0 {
+	if len(e.Versions) > 1 {
 		fmt.Fprintf(&b, "%d concurrent versions", len(e.Versions))
 	} else {
 		b.WriteString("concurrent writes")
@@ -309,6 +317,9 @@ type failure struct {
 	tokenExpired bool
 }
 
+// unsendableMetadata matches the messages with which gRPC rejects a call's metadata before it sends anything.
+var unsendableMetadata = regexp.MustCompile(`^(header key |header list size to send|there is an empty key in the header)`)
+
 // failureOf converts a gRPC error to a failure.
 func failureOf(err error, sent bool) failure {
 	st := status.Convert(err)
@@ -320,6 +331,11 @@ func failureOf(err error, sent bool) failure {
 	}
 	if f.code == codes.Unavailable && f.detail == nil {
 		f.connectFailure = parseConnectFailure(f.message)
+	}
+	if f.code == codes.Internal && f.detail == nil && unsendableMetadata.MatchString(f.message) {
+		f.code, f.sent = codes.InvalidArgument, false
+		f.message = "the outgoing metadata of the context can't be sent: " + f.message
+		f.detail = &kindredv1.ErrorDetail{Reason: kindredv1.ErrorReason_ERROR_REASON_INVALID_REQUEST, Field: "metadata", SafeToRetry: true}
 	}
 	if f.detail == nil && strings.Contains(f.message, "HTTP status code received from server: 413") {
 		f.message = "a proxy rejected the request as too large (HTTP 413). nginx counts a whole pipeline or batch " +

@@ -211,6 +211,9 @@ func unaryWrite[Request, Response any](
 	ctx context.Context, c *Client, op operation, request *Request,
 	method func(kindredv1.KeyValueServiceClient, context.Context, *Request, ...grpc.CallOption) (*Response, error),
 ) (response *Response, unknown bool, err error) {
+	if err := op.invalidTTL(request); err != nil {
+		return nil, false, err
+	}
 	err = c.attempt(ctx, op, func(ctx context.Context, a *attempts) (sent bool, err error) {
 		if unknown = a.unknown; unknown {
 			markRetry(request)

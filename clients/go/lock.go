@@ -11,7 +11,11 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-const defaultLockTTL = 10 * time.Second
+const (
+	defaultLockTTL = 10 * time.Second
+	// lockCleanupWait is how long a failed acquisition waits for its cleanup, in case the program closes the client next.
+	lockCleanupWait = 250 * time.Millisecond
+)
 
 // ErrLockLost is the error that [context.Cause] returns for a [Lock.Context] if the lock was lost rather than released.
 var ErrLockLost = errors.New("kindred: the lock was lost")
@@ -62,7 +66,7 @@ func WithHolder(name string) LockOption {
 }
 
 // Lock acquires the named lock, waiting for it if necessary. The bucket must be linearizable. ctx limits only the wait,
-// not how long the lock is held. Call [Lock.Release] when you are done.
+// not how long the lock is held. Call [Lock.Release] when you are done. If Lock fails, there is nothing to release.
 func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOption) (*Lock, error) {
 	o := lockOptions{ttl: defaultLockTTL, wait: -1}
 	for _, opt := range opts {
@@ -76,8 +80,35 @@ func (c *Client) Lock(ctx context.Context, bucket, name string, opts ...LockOpti
 		host, _ := os.Hostname()
 		o.holder = fmt.Sprint(host, " ", os.Getpid())
 	}
-	start := time.Now()
 	a := acquisition{client: c, key: op.key, options: o}
+	lock, err := a.wait(ctx, op)
+	if err != nil {
+		cleaning, done := context.WithTimeout(c.ctx, lockCleanupWait)
+		go func() {
+			defer done()
+			a.abandon(context.WithoutCancel(ctx))
+		}()
+		<-cleaning.Done()
+	}
+	return lock, err
+}
+
+// abandon releases the lock if the failed acquisition may have taken it. If that fails too, the lock expires after its
+// TTL, and the caller already has an error.
+func (a *acquisition) abandon(ctx context.Context) {
+	if a.unresolved != nil {
+		if taken, err := a.put(ctx); err == nil && taken.Applied {
+			a.unconfirmed = &Lock{client: a.client, key: a.key, causal: taken.Context}
+		}
+	}
+	if a.unconfirmed != nil {
+		_ = a.unconfirmed.delete(ctx)
+	}
+}
+
+// wait tries to acquire the lock until the wait ends.
+func (a *acquisition) wait(ctx context.Context, op operation) (*Lock, error) {
+	c, o, start := a.client, a.options, time.Now()
 	for tries := 1; ; tries++ {
 		lock, taken, err := a.try(ctx)
 		if lock != nil {
@@ -134,6 +165,24 @@ type acquisition struct {
 	// unresolved is the error from an earlier put whose outcome is unknown. Retrying with the same request ID reveals
 	// whether that put acquired the lock.
 	unresolved *Error
+	// unconfirmed is a lock whose put was applied, but whose first renewal failed.
+	unconfirmed *Lock
+}
+
+// put writes the lock's key if it is absent. Its errors describe the call to [Client.Lock].
+func (a *acquisition) put(ctx context.Context) (*CompareResult, error) {
+	opts := []PutOption{WithTTL(a.options.ttl), WithCurrent()}
+	if a.unresolved != nil {
+		opts = append(opts, WithRequestID(a.unresolved.RequestID))
+	}
+	taken, err := a.client.PutIfAbsent(ctx, a.key.Bucket, a.key.Key, Value{Data: []byte(a.options.holder)}, opts...)
+	if e, ok := errors.AsType[*Error](err); ok {
+		if e.Op = "lock"; e.Detail != nil && e.Detail.Field == "condition" {
+			e.Message = fmt.Sprintf("a lock requires a linearizable bucket, but %q is not linearizable; "+
+				"create one with EnsureBucket and PolicyLinearizable", a.key.bucketName())
+		}
+	}
+	return taken, err
 }
 
 // try makes one attempt to acquire the lock. It returns either the lock or a result that identifies the holder.
@@ -142,12 +191,8 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	// Time out the put after one TTL. If the response took any longer, the lock might already have expired.
 	ctx, cancel := context.WithTimeout(ctx, o.ttl)
 	defer cancel()
-	opts := []PutOption{WithTTL(o.ttl), WithCurrent()}
-	if a.unresolved != nil {
-		opts = append(opts, WithRequestID(a.unresolved.RequestID))
-	}
 	sent := time.Now()
-	taken, err := c.PutIfAbsent(ctx, key.Bucket, key.Key, Value{Data: []byte(o.holder)}, opts...)
+	taken, err := a.put(ctx)
 	if errors.Is(err, ErrRequestForgotten) {
 		a.unresolved = nil
 	} else if errors.Is(err, ErrOutcomeUnknown) {
@@ -162,6 +207,7 @@ func (a *acquisition) try(ctx context.Context) (*Lock, *CompareResult, error) {
 	if held && (taken.Report.Replayed || a.unresolved != nil) {
 		// If the lock was acquired by an earlier attempt, its lease may have expired since then. Renew it to check.
 		if held, err = l.touch(ctx); err != nil {
+			a.unconfirmed = l
 			return nil, nil, err
 		}
 	}
@@ -200,11 +246,15 @@ func (l *Lock) Context(ctx context.Context) (child context.Context, cancel conte
 // (see [WithLockTTL]).
 func (l *Lock) Release() error {
 	l.end(nil)
+	return l.delete(context.Background())
+}
+
+func (l *Lock) delete(ctx context.Context) error {
 	opts := []DeleteOption{WithCausalContext(l.causal)}
 	for _, opt := range linearizableOptions {
 		opts = append(opts, opt)
 	}
-	_, err := l.client.delete(context.Background(), l.key, opts)
+	_, err := l.client.delete(ctx, l.key, opts)
 	if isSuperseded(err) {
 		return nil
 	}

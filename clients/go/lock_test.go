@@ -3,6 +3,8 @@ package kindred
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -128,5 +130,61 @@ func TestLockIsLostOnTimeWhenRenewalHangs(t *testing.T) {
 	<-lock.Done()
 	if took := time.Since(begun); lock.Held() || took < time.Second {
 		t.Errorf("held: %v after %v", lock.Held(), took)
+	}
+}
+
+func TestLockIsFreeAfterCancellationAtAnyStep(t *testing.T) {
+	// The steps are a put whose response is lost, its retry, the touch that confirms the lease, and the work under the lock.
+	for step := range int32(4) {
+		t.Run(fmt.Sprint(step), func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var calls atomic.Int32
+			arrive := func(call context.Context) {
+				if calls.Add(1) == step+1 {
+					cancel()
+					<-call.Done()
+				}
+			}
+			deleted := make(chan string, 1)
+			n := startNode(t, func(n *fakeNode) {
+				n.onPut = func(call context.Context, r *kindredv1.PutRequest) (*kindredv1.PutResponse, error) {
+					arrive(call)
+					first := requests[*kindredv1.PutRequest](n)[0]
+					if r == first {
+						return nil, failing(codes.Aborted, unknown(ReasonContention))
+					}
+					if RequestID(r.Options.RequestId) != RequestID(first.Options.RequestId) {
+						return rejected(7), nil
+					}
+					replayed := written(7)
+					replayed.Report = &kindredv1.WriteReport{Replayed: true}
+					return replayed, nil
+				}
+				n.onTouch = func(call context.Context, _ *kindredv1.TouchRequest) (*kindredv1.TouchResponse, error) {
+					arrive(call)
+					return &kindredv1.TouchResponse{Applied: true}, nil
+				}
+				n.onDelete = func(_ context.Context, r *kindredv1.DeleteRequest) (*kindredv1.DeleteResponse, error) {
+					deleted <- string(r.GetContext())
+					return &kindredv1.DeleteResponse{}, nil
+				}
+			})
+			lock, err := dialNodes(t, []*fakeNode{n}).Lock(ctx, "", "k", WithLockTTL(time.Hour))
+			if cancel(); err == nil {
+				err = lock.Release()
+			}
+			if errors.Is(err, context.Canceled) != (step < 3) {
+				t.Errorf("got %v", err)
+			}
+			select {
+			case causal := <-deleted:
+				if causal != "ours" {
+					t.Errorf("deleted with the context %q", causal)
+				}
+			case <-time.After(10 * time.Second):
+				t.Error("the lock is still held")
+			}
+		})
 	}
 }

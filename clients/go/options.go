@@ -1,6 +1,7 @@
 package kindred
 
 import (
+	"fmt"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -149,7 +150,7 @@ func WithBlindWrite(mode BlindWrite) MutationOption {
 	return blindOption(mode)
 }
 
-// WithTTL makes the value expire ttl after the write, according to the coordinator's clock.
+// WithTTL makes the value expire ttl after the write, according to the coordinator's clock. The minimum is a millisecond.
 func WithTTL(ttl time.Duration) ExpiryOption {
 	return ttlOption(ttl)
 }
@@ -250,4 +251,14 @@ type neverOption struct{}
 
 func (neverOption) applyToTouch(r *kindredv1.TouchRequest) {
 	r.Expiry = &kindredv1.TouchRequest_Never{Never: true}
+}
+
+// invalidTTL rejects a request whose TTL is so short that the caller must have left out the unit, as in WithTTL(60).
+func (op operation) invalidTTL(request any) error {
+	if write, ok := request.(interface{ GetTtl() *durationpb.Duration }); ok {
+		if ttl := write.GetTtl().AsDuration(); 0 < ttl && ttl < time.Millisecond {
+			return invalidArgument(op, "ttl", fmt.Sprintf("%v is less than a millisecond; add a unit, as in %d*time.Second", ttl, int64(ttl)))
+		}
+	}
+	return nil
 }

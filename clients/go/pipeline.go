@@ -1,6 +1,7 @@
 package kindred
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -163,7 +164,7 @@ func enqueue[T any](
 		deadline = d
 	}
 	var none T
-	if err := op.invalid(value); err != nil {
+	if err := cmp.Or(op.invalid(value), op.invalidTTL(request.GetPut()), op.invalidTTL(request.GetTouch())); err != nil {
 		f.resolve(none, err)
 		return f
 	}

@@ -42,22 +42,23 @@ func UnionOf[T cmp.Ordered]() Resolver {
 // skips deletions, and returns nil if every sibling is a deletion. The merge function receives the values from oldest
 // to newest. The result has the content type and metadata of the newest value.
 func MergeJSON[T any](merge func(values []T) (T, error)) Resolver {
-	return mergeDecoded(jsonCodec[T]{}, merge)
+	return mergeDecoded(jsonCodec[T]{}, merge, false)
 }
 
 // LastValue is a resolver for [Bucket.WithResolver] that keeps the most recently written value and discards the others.
 // Unlike with [LastWriter], a value always wins over a concurrent deletion.
 func LastValue[T any](values []T) (T, error) { return values[len(values)-1], nil }
 
-func mergeDecoded[T any](codec Codec[T], merge func(values []T) (T, error)) Resolver {
+func mergeDecoded[T any](codec Codec[T], merge func(values []T) (T, error), keepsUnknown bool) Resolver {
 	return func(siblings []Version) (*Value, error) {
 		live := slices.DeleteFunc(slices.Clone(siblings), func(v Version) bool { return v.Deleted })
 		if len(live) == 0 {
 			return nil, nil
 		}
 		slices.SortFunc(live, compareWritten)
-		values := make([]T, len(live))
+		values, stored := make([]T, len(live)), make([][]byte, len(live))
 		for i, version := range live {
+			stored[i] = version.Value.Data
 			var err error
 			if values[i], err = codec.Decode(version.Value.Data); err != nil {
 				return nil, fmt.Errorf("version %v: %w", version.Dot, err)
@@ -70,6 +71,11 @@ func mergeDecoded[T any](codec Codec[T], merge func(values []T) (T, error)) Reso
 		value := live[len(live)-1].Value
 		if value.Data, err = codec.Encode(merged); err != nil {
 			return nil, err
+		}
+		if codec, isJSON := codec.(jsonCodec[T]); isJSON && keepsUnknown {
+			if value.Data, err = codec.keepUnknown(value.Data, stored...); err != nil {
+				return nil, err
+			}
 		}
 		return &value, nil
 	}

@@ -112,8 +112,9 @@ type update struct {
 	readOptions  []ReadOption
 	writeOptions []WriteOption
 	expiry       PutOption
-	// createsWithDefaultTTL makes WithKeptExpiry use the bucket's TTL if the key is absent.
-	createsWithDefaultTTL bool
+	// typed makes WithKeptExpiry use the bucket's TTL if the key is absent, and makes the update report the siblings
+	// that it creates if there is no resolver.
+	typed bool
 
 	// left is the number of write attempts that the update may still make.
 	left int
@@ -173,11 +174,30 @@ func (u *update) run(ctx context.Context) (*UpdateResult, error) {
 		if !lostRace(err) {
 			return nil, err
 		}
-		if u.left == 0 || !u.pause(ctx) {
-			return nil, u.conflict(false, cmp.Or(ctx.Err(), err))
+		if u.left == 0 {
+			return nil, u.conflict(false, lostRaces{u.races + 1, err, nil})
+		}
+		if !u.pause(ctx) {
+			return nil, u.conflict(false, lostRaces{u.races, err, cmp.Or(ctx.Err(), context.DeadlineExceeded)})
 		}
 	}
 }
+
+// lostRaces explains why an update gave up. It omits the text of the last rejection, whose advice is meant for a put.
+type lostRaces struct {
+	count       int
+	last, ended error
+}
+
+func (e lostRaces) Error() string {
+	text := fmt.Sprintf("other clients wrote the key first %d times", e.count)
+	if e.ended != nil {
+		text += ": " + e.ended.Error()
+	}
+	return text
+}
+
+func (e lostRaces) Unwrap() error { return errors.Join(e.last, e.ended) }
 
 // pause sleeps for a random time that grows with each race, so that writers don't collide again. It returns false if
 // there is no time left.
@@ -221,7 +241,7 @@ func (u *update) mergeSiblings(ctx context.Context, written Change, result *Writ
 		updated.Value = &written.value
 	}
 	dot := result.Dot
-	for updated.VersionsHeld > 1 && u.resolver != nil {
+	for updated.VersionsHeld > 1 && (u.resolver != nil || u.typed) {
 		// Wait for a random time first, so that one of the racing updates can merge the siblings before the others try.
 		if !u.pause(ctx) {
 			if errors.Is(ctx.Err(), context.Canceled) {
@@ -350,7 +370,7 @@ func (u *update) expiryOfWrite() PutOption {
 	switch {
 	case !latest.IsZero():
 		return WithExpireTime(latest)
-	case u.createsWithDefaultTTL:
+	case u.typed:
 		return nil
 	default:
 		return u.expiry

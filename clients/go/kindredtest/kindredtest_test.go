@@ -1,8 +1,10 @@
 package kindredtest_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	kindred "github.com/kindred-db/kindred/clients/go"
@@ -29,6 +32,8 @@ func TestServer(t *testing.T) {
 	t.Run("codec", func(t *testing.T) { testCodec(t, server) })
 	t.Run("ensure bucket", func(t *testing.T) { testEnsureBucket(t, server) })
 	t.Run("write all", func(t *testing.T) { testWriteAll(t, server) })
+	t.Run("JSON", func(t *testing.T) { testJSON(t, server.Client) })
+	t.Run("messages", func(t *testing.T) { testMessages(t, server.Client) })
 	must(t, server.Close())
 	if _, err := server.Client.Get(t.Context(), "", "k"); !errors.Is(err, kindred.ErrClosed) {
 		t.Errorf("after Close: %v", err)
@@ -173,5 +178,73 @@ func TestStartupFailuresAreExplained(t *testing.T) {
 	must(t, os.WriteFile(path, []byte("#!/bin/sh\necho out of luck >&2\nexit 3\n"), 0o700))
 	if _, err := kindredtest.New(); err == nil || !strings.Contains(err.Error(), "out of luck") {
 		t.Errorf("failing executable: %v", err)
+	}
+}
+
+func testJSON(t *testing.T, c *kindred.Client) {
+	ctx, untyped := t.Context(), kindred.NewBucket[any](c, "default")
+	expect := func(want string) {
+		t.Helper()
+		if got, _, err := untyped.Get(ctx, "json"); fmt.Sprint(got) != want {
+			t.Errorf("got %v, %v, want %s", got, err, want)
+		}
+	}
+	must(t, kindred.NewBucket[[]string](c, "default").Put(ctx, "json", nil))
+	expect("[]")
+	must(t, untyped.Put(ctx, "json", map[string]any{"id": int64(1234567890123456789), "n": 1e18, "name": "a", "note": "b"}))
+	type user struct {
+		Name string
+		Note string `json:",omitempty"`
+	}
+	_, err := kindred.NewBucket[user](c, "default").Update(ctx, "json", func(user, bool) (user, error) { return user{Name: "c"}, nil })
+	must(t, err)
+	expect("map[id:1234567890123456789 n:1e+18 name:c]")
+	if err := untyped.Put(ctx, "json", []user{{Name: "\xff"}}); !strings.Contains(fmt.Sprint(err), "$[0].Name") {
+		t.Errorf("invalid UTF-8: %v", err)
+	}
+}
+
+func testMessages(t *testing.T, c *kindred.Client) {
+	ctx := t.Context()
+	errorOf := func(_ any, err error) error { return err }
+	expect := func(err, target error, text string) {
+		t.Helper()
+		if !errors.Is(err, target) || !strings.Contains(err.Error(), text) || strings.HasSuffix(err.Error(), " ") {
+			t.Errorf("got %v, want %v with %q", err, target, text)
+		}
+	}
+	must(t, errorOf(c.EnsureBucket(ctx, "locks", kindred.BucketSettings{ConflictPolicy: kindred.PolicyLinearizable})))
+	must(t, errorOf(c.Lock(ctx, "locks", "held")))
+	expect(errorOf(c.Lock(ctx, "locks", "held", kindred.WithLockWait(100*time.Millisecond))), kindred.ErrKeyExists, "is held")
+
+	invalid, none := kindred.ErrInvalidRequest, kindred.Value{}
+	expect(errorOf(c.Lock(ctx, "default", "k")), invalid, "a lock requires a linearizable bucket")
+	expect(errorOf(c.CompareAndDelete(ctx, "locks", "k", kindred.IfRevision(math.MaxUint64))), invalid, "condition.revision")
+	expect(errorOf(c.Put(ctx, "", "k", none, kindred.WithTTL(math.MaxInt64))), invalid, "omit")
+	expect(errorOf(c.Put(ctx, "", "k", none, kindred.WithTTL(60))), invalid, "time.Second")
+	expect(errorOf(c.WriteAll(ctx, []kindred.Mutation{kindred.NewPut("", "k", none, kindred.WithTTL(60))})), invalid, "time.Second")
+	pipeline := c.Pipeline()
+	defer pipeline.Close()
+	expect(errorOf(pipeline.Touch(ctx, "", "k", kindred.WithTTL(60)).Wait(ctx)), invalid, "time.Second")
+	for _, value := range []string{"é", strings.Repeat("x", 1<<20)} {
+		expect(errorOf(c.Get(metadata.AppendToOutgoingContext(ctx, "user", value), "", "k")), invalid, "outgoing metadata")
+	}
+
+	race := func(limited context.Context, name string) error {
+		bucket := kindred.NewBucket[int](c, name)
+		return errorOf(bucket.Update(limited, "raced", func(int, bool) (int, error) { return 1, bucket.Put(ctx, "raced", 2) }))
+	}
+	expect(race(ctx, "default"), kindred.ErrConflict, "including this update")
+	limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	if err := race(limited, "locks"); !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "versions") {
+		t.Errorf("contended update: %v", err)
+	}
+	expect(&kindred.Error{Code: codes.DeadlineExceeded}, context.DeadlineExceeded, "")
+
+	for _, err := range c.Watch("default").All(ctx) {
+		if must(t, c.Close()); err != nil {
+			expect(err, kindred.ErrClosed, "the client is closed")
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
 
 	kindred "github.com/kindred-db/kindred/clients/go"
@@ -13,6 +14,7 @@ import (
 type typedArguments struct {
 	Bucket   string   `json:"bucket"`
 	Method   string   `json:"method"`
+	Action   string   `json:"action"`
 	Resolver string   `json:"resolver"`
 	Key      []byte   `json:"key"`
 	Keys     [][]byte `json:"keys"`
@@ -40,6 +42,8 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 	}
 	key := string(a.Key)
 	switch a.Method {
+	case "order":
+		return onOrder(ctx, client, a)
 	case "get":
 		value, _, err := bucket.Get(ctx, key)
 		return object{"value": value}, err
@@ -75,6 +79,58 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 		return object{"deleted": deleted}, err
 	}
 	return nil, fmt.Errorf("%w: typed method %q", errUnimplemented, a.Method)
+}
+
+type order struct {
+	ID     int64          `json:"id"`
+	Paid   bool           `json:"paid"`
+	Note   string         `json:"note"`
+	Price  float64        `json:"price"`
+	Coupon *string        `json:"coupon"`
+	Tags   []string       `json:"tags"`
+	Counts map[string]int `json:"counts"`
+	Items  []orderItem    `json:"items"`
+}
+
+type orderItem struct {
+	Name string `json:"name"`
+}
+
+func onOrder(ctx context.Context, client *kindred.Client, a typedArguments) (any, error) {
+	orders := kindred.NewBucket[order](client, a.Bucket).WithResolver(func(all []order) (merged order, _ error) {
+		for _, next := range all {
+			next.Items = append(merged.Items, next.Items...)
+			merged = next
+		}
+		return merged, nil
+	})
+	switch a.Action {
+	case "put", "putNaN":
+		sample := order{1234567890123456789, false, "<é😀>", 0.1, nil, []string{}, map[string]int{"a": 1}, []orderItem{{"tea"}}}
+		if a.Action == "putNaN" {
+			sample.Price = math.NaN()
+		}
+		return object{}, orders.Put(ctx, string(a.Key), sample)
+	case "list":
+		keys, failures := []string{}, 0
+		for entry, err := range orders.List(ctx, "") {
+			if err != nil {
+				failures++
+			} else {
+				keys = append(keys, entry.Key)
+			}
+		}
+		return object{"keys": keys, "errors": failures}, nil
+	}
+	updated, err := orders.Update(ctx, string(a.Key), func(o order, _ bool) (order, error) {
+		if a.Action == "pay" {
+			o.Paid, o.Items = true, append(o.Items, orderItem{"receipt"})
+		} else {
+			o.Items[0].Name = "coffee"
+		}
+		return o, nil
+	})
+	return object{"id": fmt.Sprint(updated.ID)}, err
 }
 
 func ensureBucket(ctx context.Context, client *kindred.Client, r *request) (_ any, err error) {
