@@ -32,6 +32,8 @@ async def typed(client: Any, request: Json) -> Json:
     bucket = client.bucket(request.get("bucket", ""), list[str], resolver=resolver)
     key, prefix = (_text(request.get(name, "")) for name in ("key", "prefix"))
     match request["method"]:
+        case "order":
+            return await _order(client, request["bucket"], key, request["action"])
         case "get":
             return {"value": await awaited(bucket.get(key))}
         case "getMany":
@@ -52,6 +54,44 @@ async def typed(client: Any, request: Json) -> Json:
         case "deletePrefix":
             return {"deleted": await awaited(bucket.delete_prefix(prefix))}
     raise ValueError(f"unknown method {request['method']}")
+
+
+async def _order(client: Any, bucket: str, key: str, action: str) -> Json:
+    def merge(siblings: list[Json]) -> Json:
+        return siblings[-1] | {"items": [item for order in siblings for item in order["items"]]}
+
+    def change(order: Json) -> Json:
+        if action == "pay":
+            return order | {"paid": True, "items": [*order["items"], {"name": "receipt"}]}
+        order["items"][0]["name"] = "coffee"
+        return order
+
+    orders = client.bucket(bucket, resolver=merge)
+    if action in ("put", "putNaN"):
+        sample = {
+            "id": 1234567890123456789,
+            "paid": False,
+            "note": "<é😀>",
+            "price": 0.1 if action == "put" else float("nan"),
+            "coupon": None,
+            "tags": [],
+            "counts": {"a": 1},
+            "items": [{"name": "tea"}],
+        }
+        await awaited(orders.put(key, sample))
+        return {}
+    if action != "list":
+        return {"id": str((await awaited(orders.update(key, change)))["id"])}
+    keys: list[str] = []
+    try:
+        if isinstance(client, kindred.AsyncClient):
+            async for name, _ in orders.list():
+                keys.append(name)
+        else:
+            keys.extend(name for name, _ in orders.list())
+    except kindred.DecodeError:
+        return {"keys": keys, "errors": 1}
+    return {"keys": keys, "errors": 0}
 
 
 async def hold_watches(client: Any, request: Json) -> Json:

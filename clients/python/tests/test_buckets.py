@@ -300,3 +300,25 @@ if TYPE_CHECKING:
         numbers.put("k", "one")  # type: ignore[arg-type]
         assert_type(await suspending.bucket("b", dict[str, int]).get("k"), dict[str, int] | None)
         assert_type(await suspending.bucket("b", int).update("k", lambda number: (number or 0) + 1), int)
+
+
+async def test_rejects_a_dictionary_key_that_json_would_change(client: Any, key: str) -> None:
+    with pytest.raises(ValueError, match=r"\$\.a\[0\] has the key 1"):
+        await awaited(client.bucket("default").put(key, {"a": [{1: "one"}]}))
+
+
+async def test_update_reports_the_siblings_that_it_creates(server: TestServer, client: Any, key: str) -> None:
+    def race(_: object) -> int:
+        server.client.put("default", key, "1")
+        return 2
+
+    with pytest.raises(kindred.ConflictError, match="no resolver") as raised:
+        await awaited(client.bucket("default").update(key, race))
+    assert raised.value.applied
+
+
+async def test_errors_describe_the_call(client: Any, key: str) -> None:
+    with pytest.raises(KindredError, match="a lock requires a linearizable bucket"):
+        await awaited(client.lock("default", key))
+    with pytest.raises(ValueError, match="revision"):
+        await awaited(client.compare_and_delete("default", key, revision=2**64 - 1))

@@ -114,7 +114,7 @@ def test_write_is_flagged_when_it_may_be_a_retry() -> None:
 
 
 def take(world: World, wait: timedelta | None = None) -> locks.Holding:
-    return world.run(locks.take(world.operations, "locks", "job", TTL, wait, "ann"))
+    return world.run(locks.take(world.operations, "locks", "job", TTL, wait, "ann", locks.Cleanup()))
 
 
 def test_waits_for_a_lock() -> None:

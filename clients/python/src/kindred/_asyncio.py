@@ -100,6 +100,7 @@ class Connections:
         """The ID of the process that opened the channels."""
         self._loops: dict[asyncio.AbstractEventLoop, _LoopChannels] = {}
         self._closing: set[asyncio.Task[None]] = set()
+        self._cleanups: set[asyncio.Task[None]] = set()
         self.unawaited: set[asyncio.Task[Any]] = set()
         """The batch writes that no caller is waiting for."""
         endpoints.on_unreachable = self._watch
@@ -129,6 +130,13 @@ class Connections:
             if streams.release(address, channel):
                 await channel.raw.close()
 
+    def clean_up(self, steps: Steps[None]) -> asyncio.Task[None]:
+        """Runs steps in a task that outlives the caller's cancellation, and that `close` waits for."""
+        task = asyncio.create_task(self.run(steps))
+        self._cleanups.add(task)
+        task.add_done_callback(self._cleanups.discard)
+        return task
+
     def finish_before_closing(self, write: asyncio.Task[Any]) -> None:
         self.unawaited.add(write)
         write.add_done_callback(self._finished)
@@ -143,7 +151,7 @@ class Connections:
             return  # The channels belong to the parent process.
         loop = asyncio.get_running_loop()
         try:
-            if writes := [write for write in self.unawaited.copy() if write.get_loop() is loop]:
+            if writes := [write for write in self.unawaited | self._cleanups if write.get_loop() is loop]:
                 await asyncio.wait(writes)
         finally:
             await self._close_channels()

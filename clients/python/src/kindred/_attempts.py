@@ -5,7 +5,7 @@ from __future__ import annotations
 import grpc
 
 from kindred._failure import Failure
-from kindred.errors import ClientClosedError, KindredError, Outcome
+from kindred.errors import ClientClosedError, DeadlineError, KindredError, Outcome
 
 FIRST_DELAY_S = 0.025
 DELAY_MAX_S = 1.0
@@ -62,7 +62,8 @@ class Attempts:
                 request_id=self._request_id,
             )
         unreachable = failure.no_connection
-        error = KindredError(
+        kind = DeadlineError if failure.code is grpc.StatusCode.DEADLINE_EXCEEDED else KindredError
+        error = kind(
             unreachable.message(endpoint) if unreachable else failure.message or failure.code.name,
             code=failure.code,
             outcome=self.outcome,

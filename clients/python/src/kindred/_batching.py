@@ -44,8 +44,7 @@ _MESSAGE_BYTES_MAX = 32 * 1024
 # An upper bound on the bytes of an operation's ID, timeout and framing.
 _OVERHEAD_BYTES = 40
 _FIELD_OVERHEAD_BYTES = 3
-# A node fails the whole stream if it can't decode a revision or a timeout.
-_REVISION_LIMIT = 2**53
+# A node fails the whole stream if it can't decode a timeout.
 _TIMEOUT_MAX_S = 86_400.0
 _VALUE_RESPONSES = (kv_pb2.GetResponse, kv_pb2.UpdateResponse)
 
@@ -283,7 +282,7 @@ def _has_unsuitable_condition(request: Any) -> bool:
     if not request.HasField("condition"):
         return False
     # The current value may be large.
-    return bool(request.return_current or request.condition.revision >= _REVISION_LIMIT)
+    return bool(request.return_current)
 
 
 def _reply_of(result: Any, field: str) -> Any:

@@ -26,6 +26,7 @@ from kindred.errors import ClientClosedError, ForkError
 
 _CANCELLED = "canceled by the caller"
 _CONNECTING_WITHIN_S = 1.0
+_CLEANUP_WAIT_S = 0.25
 
 
 class _Cancellable(Protocol):
@@ -162,6 +163,17 @@ class Connections:
             if trace and isinstance(step, Call):
                 step.trace = trace
             reply = self._execute(step, cancellation)
+
+    def clean_up(self, steps: Steps[None]) -> None:
+        """Runs steps in the background, and waits briefly in case the program closes the client next."""
+        done = threading.Event()
+
+        def run() -> None:
+            self._run_optional(steps)
+            done.set()
+
+        if _fork.start_thread(run):
+            done.wait(_CLEANUP_WAIT_S)
 
     def run_batch(self, batch: Batch[R], cancellation: Cancellation | None) -> Iterator[BatchItem[R]]:
         """Sends a batch, retrying items as needed, and yields the completed items after each RPC."""

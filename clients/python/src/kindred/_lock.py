@@ -12,18 +12,20 @@ import os
 import socket
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from typing import Any, cast
 
 import grpc
 
 from kindred import _wire
 from kindred._attempts import DELAY_MAX_S, FIRST_DELAY_S
+from kindred._channels import log
 from kindred._checks import check_given, duration
 from kindred._failure import Failure
 from kindred._operations import EXACT, Operations
-from kindred._steps import Sleep, Steps
+from kindred._steps import Call, Sleep, Steps
 from kindred.conditions import CompareResult, NotApplied
 from kindred.errors import ClientClosedError, ForkError, InvalidRequestError, KindredError, Outcome, Reason
-from kindred.v1 import types_pb2
+from kindred.v1 import kv_pb2, types_pb2
 from kindred.values import Context, Found
 
 # The fraction of the TTL after which the lock is renewed. Two renewals in a row can fail without the lock
@@ -56,6 +58,17 @@ class Holding:
         return not self.released and self.operations.clock() < self.until
 
 
+class Cleanup:
+    """Lets the caller of `take` release a lock that a failed or canceled acquisition may have taken."""
+
+    acquisition: _Acquisition | None = None
+
+    def steps(self) -> Steps[None] | None:
+        """Returns the steps to run without cancellation, or None if the lock can't have been taken."""
+        acquisition = self.acquisition
+        return acquisition.abandon() if acquisition and (acquisition.sent_id or acquisition.holding) else None
+
+
 def take(
     operations: Operations,
     bucket: str,
@@ -63,6 +76,7 @@ def take(
     ttl: timedelta | float,
     wait: timedelta | float | None,
     holder: str | None,
+    cleanup: Cleanup,
 ) -> Steps[Holding]:
     """Waits until the lock is free and acquires it. Transient failures don't end the wait."""
     check_given(holder=holder)
@@ -74,7 +88,7 @@ def take(
     operations = _within(operations, seconds)
     holder = holder or f"{socket.gethostname()} {os.getpid()}"
     wait_until = None if wait is None else operations.clock() + duration("wait", wait).total_seconds()
-    acquisition = _Acquisition(operations, bucket, name, ttl, holder)
+    acquisition = cleanup.acquisition = _Acquisition(operations, bucket, name, ttl, holder)
     for tries in itertools.count(1):
         try:
             result = yield from acquisition.attempt()
@@ -111,27 +125,70 @@ class _Acquisition:
     The next attempt reuses that put's request ID to find out whether the put was applied.
     """
 
-    def attempt(self) -> Steps[Holding | CompareResult]:
-        operations, bucket, name, ttl = self.operations, self.bucket, self.name, self.ttl
-        request_id = self.unresolved.request_id if self.unresolved else None
-        until = operations.clock() + ttl.total_seconds()
+    sent_id: bytes | None = None
+    """The request ID of a put that is in flight or whose outcome is unknown."""
+    holding: Holding | None = None
+    """The lock from the last put that was applied."""
+
+    def abandon(self) -> Steps[None]:
         try:
-            taken = yield from operations.put_if_absent(
+            if self.sent_id:
+                # Resending the put reveals whether it was applied.
+                yield from self._put(self.sent_id)
+            if self.holding:
+                yield from release(self.holding)
+        except KindredError as error:
+            log.warning('The lock "%s" may stay held until its TTL ends: %s', self.name, error)
+
+    def _put(self, request_id: bytes | None) -> Steps[CompareResult]:
+        operations, bucket, name, ttl = self.operations, self.bucket, self.name, self.ttl
+        until = operations.clock() + ttl.total_seconds()
+        taken = yield from self._noting_id(
+            operations.put_if_absent(
                 bucket, name, self.holder, {"ttl": ttl, "return_current": True, "request_id": request_id}
             )
+        )
+        if not isinstance(taken, NotApplied):
+            self.holding = Holding(operations, bucket, name, ttl, taken.context, taken.revision or 0, until)
+        self.sent_id = None
+        return taken
+
+    def _noting_id(self, put: Steps[CompareResult]) -> Steps[CompareResult]:
+        """Notes the put's request ID, because CancelledError and KeyboardInterrupt don't carry it."""
+        reply: Any = None
+        while True:
+            try:
+                step = put.send(reply)
+            except StopIteration as done:
+                return cast(CompareResult, done.value)
+            if isinstance(step, Call) and isinstance(step.request, kv_pb2.PutRequest):
+                self.sent_id = step.request.options.request_id
+            reply = yield step
+
+    def attempt(self) -> Steps[Holding | CompareResult]:
+        request_id = self.unresolved.request_id if self.unresolved else None
+        try:
+            taken = yield from self._put(request_id)
         except KindredError as error:
             if error.reason is Reason.REQUEST_FORGOTTEN:
                 self.unresolved = None
             elif error.outcome is Outcome.UNKNOWN:
                 self.unresolved = error
+            self.sent_id = self.unresolved.request_id if self.unresolved else None
+            if error.detail and error.detail.field == "condition":
+                error.message = (
+                    f'a lock requires a linearizable bucket, but "{self.bucket}" is not linearizable; create '
+                    'one with ensure_bucket("locks", conflict_policy=ConflictPolicy.LINEARIZABLE)'
+                )
+                error.args = (error.message,)
             raise
-        if not isinstance(taken, NotApplied):
-            holding = Holding(operations, bucket, name, ttl, taken.context, taken.revision or 0, until)
+        if not isinstance(taken, NotApplied) and (holding := self.holding):
             # An earlier attempt may have acquired the lock, so the lease may already have expired. In that
             # case, renew it to find out.
             retried = taken.report.replayed or request_id is not None
-            if not retried or (yield from _touch(holding, operations)):
+            if not retried or (yield from _touch(holding, self.operations)):
                 return holding
+            self.holding = None
         self.unresolved = None
         return taken
 

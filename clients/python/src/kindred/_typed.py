@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from kindred import _admin, _batch, _update, _wire
+from kindred import _admin, _batch, _json, _update, _wire
 from kindred._batch import Batch, BatchItem
 from kindred._checks import check, check_function, wrong_type
 from kindred._operations import Operations
@@ -20,7 +20,7 @@ from kindred._update import Verdict
 from kindred.errors import ConflictError, DecodeError, InvalidRequestError, InvalidTypeError, KindredError
 from kindred.options import Blind
 from kindred.resolvers import json_set_union, last_writer
-from kindred.values import Conflict, GetResult, KeyState, Merged, Value, Version, json_bytes
+from kindred.values import Conflict, GetResult, KeyState, Merged, Value, Version
 from kindred.watch import Changed, Gap, Synced, WatchEvent
 
 V = TypeVar("V")
@@ -90,7 +90,8 @@ class TypedOperations(Generic[V]):
         read = settings.read and replace(settings.read, on_conflict=None, omit_data=False)
         self.operations = operations.with_settings(replace(settings, read=read))
         self.name = name
-        self._codec: Codec[V] = codec or Codec(json_bytes, json.loads)
+        self._codec: Codec[V] = codec or Codec(_json.encode, json.loads)
+        self._is_json = codec is None
         self._resolver = resolver
 
     def get(self, key: str | bytes) -> Steps[V | None]:
@@ -139,7 +140,7 @@ class TypedOperations(Generic[V]):
             return encoded(await value)
 
         def apply(current: Value | None) -> Any:
-            value = change(self._decode(key, current))
+            value = change(self._decode(key, current, writes=True))
             return encoded_later(value) if inspect.isawaitable(value) else encoded(value)
 
         result = yield from _update.update(
@@ -147,10 +148,10 @@ class TypedOperations(Generic[V]):
             self.name,
             key_bytes(key),
             apply,
-            resolver=self._version_resolver(key),
+            resolver=self._version_resolver(key, writes=True),
             ttl=ttl,
             keep_expiry=ttl is None,
-            new_key_expires=True,
+            typed=True,
         )
         merged = self._decode(key, result.value)
         # If another client has already deleted the key again, return what this update wrote.
@@ -160,9 +161,14 @@ class TypedOperations(Generic[V]):
         check("prefix", prefix)
         return _admin.delete_prefix(self.operations, self.name, key_bytes(prefix), everything, local)
 
-    def entries(self, key: bytes, state: KeyState) -> list[tuple[str, V]]:
-        """Returns the entry of a scanned key, or nothing if the key has no value."""
-        value = self._value(key, state)
+    def entries(self, key: bytes, state: KeyState, unreadable: list[KindredError]) -> list[tuple[str, V]]:
+        """Returns the entry of a scanned key, if it has one. Adds the scan's first error to `unreadable`."""
+        try:
+            value = self._value(key, state)
+        except (DecodeError, ConflictError) as error:
+            if not unreadable:
+                unreadable.append(error)
+            return []
         return [] if value is None else [(_key_text(key), value)]
 
     def event(self, event: WatchEvent) -> BucketEvent[V]:
@@ -201,24 +207,28 @@ class TypedOperations(Generic[V]):
                 )
         return self._decode(key, _update.resolved(state, resolver))
 
-    def _version_resolver(self, key: str | bytes) -> Callable[[Sequence[Version]], Any] | None:
+    def _version_resolver(
+        self, key: str | bytes, *, writes: bool = False
+    ) -> Callable[[Sequence[Version]], Any] | None:
         resolver = self._resolver
         if resolver is None:
             return self.operations.settings.resolvers.get(_wire.bucket_name(self.name))
 
         def resolve(versions: Sequence[Version]) -> Value | None:
             oldest_first = sorted(versions, key=lambda version: (version.written_at, version.dot))
-            decoded = (self._decode(key, version.value) for version in oldest_first)
+            decoded = (self._decode(key, version.value, writes=writes) for version in oldest_first)
             values = [value for value in decoded if value is not None]
             return self.encode(resolver(values)) if values else None
 
         return resolve
 
-    def _decode(self, key: str | bytes, stored: Value | None) -> V | None:
+    def _decode(self, key: str | bytes, stored: Value | None, *, writes: bool = False) -> V | None:
         if stored is None:
             return None
         try:
             value = self._codec.decode(stored.data)
+            if writes and self._is_json:
+                _json.reject_rounding(stored.data)
         except Exception as error:
             raise DecodeError(self.name, _key_text(key), str(error)) from error
         if value is None:

@@ -188,6 +188,8 @@ def set_condition(
     elif revision is not None:
         if revision < 0:
             raise InvalidRequestError(f"revision must not be negative, got {revision}")
+        if revision >= 2**53:
+            raise InvalidRequestError(f"no key can have revision {revision}; pass that of an earlier result")
         message.condition.revision = revision
 
 

@@ -10,6 +10,7 @@ from typing import Generic
 
 from kindred._asyncio import Connections
 from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
+from kindred.errors import KindredError
 from kindred.options import Consistency
 from kindred.scan import STATES, AsyncScan, scan_request
 from kindred.values import KeyState
@@ -62,12 +63,15 @@ class AsyncBucket(Generic[V]):
     async def list(self, prefix: str | bytes = "") -> AsyncGenerator[tuple[str, V], None]:
         """See `Bucket.list`."""
         operations = self._typed.operations
+        unreadable: list[KindredError] = []
         request = scan_request(operations, STATES, self.name, {"prefix": key_bytes(prefix)})
         scan = AsyncScan[tuple[bytes, KeyState]](operations, request, self._connections)
         async with aclosing(self._connections.run_stream(scan)) as rows:
             async for key, state in rows:
-                for entry in self._typed.entries(key, state):
+                for entry in self._typed.entries(key, state, unreadable):
                     yield entry
+        if unreadable:
+            raise unreadable[0]
 
     async def watch(
         self,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from datetime import datetime, timedelta
 from types import TracebackType
@@ -293,8 +294,14 @@ class AsyncClient(BaseClient):
         method raises a `KindredError` with the reason KEY_EXISTS. By default, it waits indefinitely.
         `holder` is a human-readable name for the holder, and defaults to the host name and process ID.
         """
-        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder)
-        return AsyncLock(self._connections, await self._connections.run(steps))
+        cleanup = _lock.Cleanup()
+        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, cleanup)
+        try:
+            return AsyncLock(self._connections, await self._connections.run(steps))
+        except (Exception, asyncio.CancelledError):
+            if release := cleanup.steps():
+                self._connections.clean_up(release)
+            raise
 
     # ---- CRDTs ----------------------------------------------------------------------------
 

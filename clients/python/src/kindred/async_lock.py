@@ -38,12 +38,12 @@ class AsyncLock:
     async def release(self) -> None:
         """Releases the lock. This is safe even if the lock was lost.
 
-        If the release fails, the lock expires after its TTL.
+        The release continues if the task is canceled. If it fails, the lock expires after its TTL.
         """
         self._holding.released = True
         self._renewer.cancel()
         self.lost.set()
-        await self._connections.run(_lock.release(self._holding))
+        await asyncio.shield(self._connections.clean_up(_lock.release(self._holding)))
 
     async def __aenter__(self) -> Self:
         return self

@@ -9,6 +9,7 @@ from typing import Generic
 
 from kindred._blocking import Cancellation, Connections
 from kindred._typed import BucketEvent, TypedOperations, V, key_bytes
+from kindred.errors import KindredError
 from kindred.options import Consistency
 from kindred.scan import STATES, Scan, scan_request
 from kindred.values import KeyState
@@ -74,13 +75,19 @@ class Bucket(Generic[V]):
         return self._connections.run(self._typed.delete_prefix(prefix, everything, local), self._cancellation)
 
     def list(self, prefix: str | bytes = "") -> Generator[tuple[str, V], None, None]:
-        """Yields the (key, value) pairs under a prefix. They are unordered, except in a key group."""
+        """Yields the (key, value) pairs under a prefix. They are unordered, except in a key group.
+
+        If some values can't be decoded or resolved, it yields all the others and then raises the first error.
+        """
         operations = self._typed.operations
+        unreadable: list[KindredError] = []
         request = scan_request(operations, STATES, self.name, {"prefix": key_bytes(prefix)})
         for key, state in Scan[tuple[bytes, KeyState]](
             operations, request, self._connections, self._cancellation
         ):
-            yield from self._typed.entries(key, state)
+            yield from self._typed.entries(key, state, unreadable)
+        if unreadable:
+            raise unreadable[0]
 
     def watch(
         self,

@@ -299,8 +299,14 @@ class Client(BaseClient):
         method raises a `KindredError` with the reason KEY_EXISTS. By default, it waits indefinitely.
         `holder` is a human-readable name for the holder, and defaults to the host name and process ID.
         """
-        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder)
-        return Lock(self._connections, self._connections.run(steps, self._cancellation))
+        cleanup = _lock.Cleanup()
+        steps = _lock.take(self._operations, bucket, name, ttl, wait, holder, cleanup)
+        try:
+            return Lock(self._connections, self._connections.run(steps, self._cancellation))
+        except BaseException:
+            if release := cleanup.steps():
+                self._connections.clean_up(release)
+            raise
 
     # ---- CRDTs ----------------------------------------------------------------------------
 

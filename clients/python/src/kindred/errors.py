@@ -127,7 +127,9 @@ class _PicklableError(Exception):
 
 
 def _unpickled(kind: type[Exception], args: tuple[Any, ...]) -> Exception:
-    return kind.__new__(kind, *args)
+    error = kind.__new__(kind)
+    error.args = args
+    return error
 
 
 class KindredError(_PicklableError):
@@ -178,6 +180,10 @@ class KindredError(_PicklableError):
         if self.endpoint:
             facts.append(self.endpoint)
         return f"{self.message} ({', '.join(facts)})"
+
+
+class DeadlineError(KindredError, TimeoutError):
+    """A request timed out. Catch it as a `KindredError` or as the built-in `TimeoutError`."""
 
 
 class InvalidRequestError(KindredError, ValueError):

@@ -1,0 +1,64 @@
+"""The default codec of typed buckets, which follows "JSON values" in docs/develop/clients.md."""
+
+from __future__ import annotations
+
+import json
+import math
+from decimal import Decimal
+
+from kindred.values import json_bytes
+
+_DOUBLE_DIGITS_MAX = 17
+
+
+class _Rounded(str):
+    """The digits of a number that a float can't hold."""
+
+
+def encode(value: object) -> bytes:
+    """Encodes a value, or raises a ValueError that names the field that JSON would change."""
+    _check(value)
+    return json_bytes(value)
+
+
+def reject_rounding(data: bytes) -> None:
+    """Raises a ValueError if the data contains a decimal that would be rounded when it is written back."""
+    _check(json.loads(data, parse_float=_float, parse_constant=str))
+
+
+def _float(text: str) -> float | _Rounded:
+    number, digits = float(text), bytes(Decimal(text).as_tuple().digits).strip(b"\0")
+    fits = not digits or (len(digits) <= _DOUBLE_DIGITS_MAX and 0 < abs(number) < math.inf)
+    return number if fits else _Rounded(text)
+
+
+def _check(value: object) -> None:
+    try:
+        problem = _problem(value)
+    except RecursionError:
+        problem = " contains itself or is nested too deeply"
+    if problem:
+        raise ValueError(f"${problem}; convert it, or pass a codec")
+
+
+def _problem(value: object) -> str:
+    """Returns the path of the first unsupported field and the reason, or an empty string."""
+    if isinstance(value, _Rounded):
+        return f" is {value}, which an update would round"
+    if value is None or isinstance(value, (str, int)):
+        return ""
+    if isinstance(value, float):
+        return "" if math.isfinite(value) else f" is {value}, which JSON cannot represent"
+    if isinstance(value, dict):
+        for name, item in value.items():
+            if not isinstance(name, str):
+                return f" has the key {name!r}, but JSON keys are strings"
+            if problem := _problem(item):
+                return f".{name}{problem}"
+        return ""
+    if isinstance(value, (list, tuple)):
+        for index, item in enumerate(value):
+            if problem := _problem(item):
+                return f"[{index}]{problem}"
+        return ""
+    return f" has the type {type(value).__name__}, which is not JSON serializable"
