@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use crate::batcher_stream::{BatchStream, Queued, Waiter, lock};
 use crate::connection::{Authorization, Transport};
-use crate::proto::{self, condition::Test, operation::Op, operation_result, put_request::Expiry};
+use crate::proto::{self, operation::Op, operation_result, put_request::Expiry};
 use crate::status;
 use crate::trace::Trace;
 
@@ -278,21 +278,14 @@ fn returns_value(operation: &Op) -> bool {
 
 /// Returns true if a node can decode the operation's 64-bit integers. If it can't, it fails the whole stream.
 fn is_decodable(operation: &Op) -> bool {
-    let revision = |condition: &Option<proto::Condition>| match condition {
-        Some(proto::Condition {
-            test: Some(Test::Revision(revision)),
-        }) => *revision,
-        _ => 0,
-    };
-    let (revision, seconds) = match operation {
+    let seconds = match operation {
         Op::Put(put) => match put.expiry {
-            Some(Expiry::Ttl(ttl)) => (revision(&put.condition), ttl.seconds),
-            Some(Expiry::ExpireTime(time)) => (revision(&put.condition), time.seconds),
-            _ => (revision(&put.condition), 0),
+            Some(Expiry::Ttl(ttl)) => ttl.seconds,
+            Some(Expiry::ExpireTime(time)) => time.seconds,
+            _ => 0,
         },
-        Op::Delete(delete) => (revision(&delete.condition), 0),
-        Op::Update(update) => (0, update.ttl.unwrap_or_default().seconds),
-        Op::Get(_) | Op::Touch(_) => (0, 0),
+        Op::Update(update) => update.ttl.unwrap_or_default().seconds,
+        Op::Get(_) | Op::Delete(_) | Op::Touch(_) => 0,
     };
-    revision.max(seconds.unsigned_abs()) < 1 << 53
+    seconds.unsigned_abs() < 1 << 53
 }

@@ -1,5 +1,6 @@
 //! Typed buckets, which encode values and resolve siblings for the application.
 
+use std::any::Any;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::error::Kind;
 use crate::updater::{Merge, UpdateOptions, Updater};
 use crate::{
     BlindWrite, Change, Client, Code, Codec, Error, GetResult, JsonCodec, OperationFuture, Put,
-    Resolver, UnresolvedConflict, Value, Version, delete_range, request,
+    Resolver, UnresolvedConflict, Value, Version, delete_range, request, unknown_fields,
 };
 
 /// The server's limit on the keys in a batch. A key has at most 1 KiB, so a full batch is within the size limit too.
@@ -36,6 +37,7 @@ pub struct Bucket<T> {
     pub(crate) client: Client,
     pub(crate) name: String,
     codec: Arc<dyn Codec<T>>,
+    is_json: bool,
     resolver: Option<Resolve<T>>,
 }
 
@@ -59,6 +61,7 @@ impl Client {
         Bucket {
             client: self.clone(),
             name,
+            is_json: (&codec as &dyn Any).is::<JsonCodec>(),
             codec: Arc::new(codec),
             resolver: self.inner.resolver_of(&bucket).map(Resolve::Untyped),
         }
@@ -113,7 +116,7 @@ impl<T: 'static> Bucket<T> {
 
     /// Overwrites the key's value and expiration. To change the current value instead, use [`update`](Self::update).
     pub fn put(&self, key: impl AsRef<[u8]>, value: &T) -> BucketPut {
-        let encoded = self.encode(key.as_ref(), value);
+        let encoded = self.encode(key.as_ref(), value, &[]);
         BucketPut(encoded.map(|value| {
             self.client
                 .put(&self.name, key, value)
@@ -125,7 +128,9 @@ impl<T: 'static> Bucket<T> {
     ///
     /// The closure receives the current value, or `None` if the key is absent. It runs again only if its write was
     /// definitely not applied. In a linearizable bucket, the update is a compare-and-set loop. In other buckets,
-    /// concurrent updates create siblings, which the [resolver](Self::resolver) merges.
+    /// concurrent updates create siblings, which the [resolver](Self::resolver) merges. Without a resolver, an update
+    /// that creates siblings fails with an applied [conflict](Error::conflict). With the JSON codec, the value keeps the
+    /// fields that `T` doesn't know.
     pub fn update<F>(&self, key: impl AsRef<[u8]>, change: F) -> BucketUpdate<'_, T, F>
     where
         F: FnMut(Option<T>) -> T + Send,
@@ -212,10 +217,8 @@ impl<T: 'static> Bucket<T> {
                 merged.map(|value| self.decode(key, &value)).transpose()
             }
             Resolve::Typed(resolver) => {
-                let mut versions = Vec::from_iter(versions);
-                versions.sort_by_key(|one| (one.stamp.written_at, one.stamp.dot));
-                let values = versions.iter().filter_map(|one| one.value.as_ref());
-                let values: Vec<T> = values
+                let values: Vec<T> = oldest_first(versions)
+                    .into_iter()
                     .map(|value| self.decode(key, value))
                     .collect::<Result<_, _>>()?;
                 Ok((!values.is_empty()).then(|| resolver(values)))
@@ -223,8 +226,14 @@ impl<T: 'static> Bucket<T> {
         }
     }
 
-    fn encode(&self, key: &[u8], value: &T) -> Result<Value, Error> {
-        self.codec.encode(value).map_err(|cause| {
+    /// Encodes a value that was computed from the `stored` values, and keeps their unknown fields.
+    fn encode(&self, key: &[u8], value: &T, stored: &[&Value]) -> Result<Value, Error> {
+        let stored = if self.is_json { stored } else { &[] };
+        let encoded = self
+            .codec
+            .encode(value)
+            .and_then(|value| unknown_fields::keep(&*self.codec, value, stored));
+        encoded.map_err(|cause| {
             let message = format!("can't encode the value of {}: {cause}", self.describe(key));
             Error::local(Kind::Write, Code::InvalidArgument, message)
         })
@@ -250,12 +259,22 @@ impl<T: 'static> Bucket<T> {
     }
 }
 
+fn oldest_first(versions: &[Version]) -> Vec<&Value> {
+    let mut versions = Vec::from_iter(versions);
+    versions.sort_by_key(|one| (one.stamp.written_at, one.stamp.dot));
+    versions
+        .iter()
+        .filter_map(|one| one.value.as_ref())
+        .collect()
+}
+
 impl<T> Clone for Bucket<T> {
     fn clone(&self) -> Self {
         Self {
             client: self.client.clone(),
             name: self.name.clone(),
             codec: Arc::clone(&self.codec),
+            is_json: self.is_json,
             resolver: self.resolver.as_ref().map(|resolver| match resolver {
                 Resolve::Typed(resolver) => Resolve::Typed(Arc::clone(resolver)),
                 Resolve::Untyped(resolver) => Resolve::Untyped(Arc::clone(resolver)),
@@ -320,13 +339,19 @@ impl<'a, T: 'static, F: FnMut(Option<T>) -> T + Send + 'a> IntoFuture for Bucket
             let (bucket, key) = (self.bucket, self.key.as_slice());
             let merge = bucket.resolver.as_ref().map(|resolver| -> Merge<'_> {
                 Box::new(move |versions| {
+                    if let Resolve::Untyped(resolver) = resolver {
+                        return Ok(resolver.resolve(versions));
+                    }
                     let merged = bucket.merge(key, resolver, versions)?;
-                    merged.map(|value| bucket.encode(key, &value)).transpose()
+                    merged
+                        .map(|value| bucket.encode(key, &value, &oldest_first(versions)))
+                        .transpose()
                 })
             });
             let options = UpdateOptions {
                 ttl: self.ttl,
                 keep_expiry: true,
+                reports_siblings: true,
                 ..UpdateOptions::default()
             };
             let mut written = Value::default();
@@ -336,9 +361,9 @@ impl<'a, T: 'static, F: FnMut(Option<T>) -> T + Send + 'a> IntoFuture for Bucket
                 merge,
                 options,
             )
-            .run(None, |current| {
-                let current = current.map(|value| bucket.decode(key, value)).transpose()?;
-                written = bucket.encode(key, &(self.change)(current))?;
+            .run(None, |stored| {
+                let current = stored.map(|value| bucket.decode(key, value)).transpose()?;
+                written = bucket.encode(key, &(self.change)(current), stored.as_slice())?;
                 Ok(Change::Put(written.clone()))
             })
             .await?;

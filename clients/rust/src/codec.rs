@@ -1,7 +1,11 @@
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
-use crate::Value;
+use crate::unknown_fields::DEPTH_MAX;
+use crate::{Value, finite};
 
 /// The reason that a value could not be encoded or decoded.
 pub type CodecError = Box<dyn std::error::Error + Send + Sync>;
@@ -41,10 +45,48 @@ pub struct JsonCodec;
 
 impl<T: Serialize + DeserializeOwned> Codec<T> for JsonCodec {
     fn encode(&self, value: &T) -> Result<Value, CodecError> {
-        Ok(Value::from(serde_json::to_vec(value)?).with_content_type("application/json"))
+        let text = serde_json::to_string(value)?;
+        if text.contains("null") {
+            finite::check(value)?;
+        }
+        Ok(Value::from(text.into_bytes()).with_content_type("application/json"))
     }
 
     fn decode(&self, value: &Value) -> Result<T, CodecError> {
-        Ok(serde_json::from_slice(&value.data)?)
+        serde_json::from_slice(&value.data).map_err(|error| match field_of(&error, &value.data) {
+            Some(path) => format!("{path}: {error}").into(),
+            None => error.into(),
+        })
     }
+}
+
+/// Converts the line and column of an error to the path of a field. Returns `None` if the data isn't valid JSON.
+fn field_of(error: &serde_json::Error, data: &[u8]) -> Option<String> {
+    let line = data
+        .split(|&byte| byte == b'\n')
+        .nth(error.line().checked_sub(1)?)?;
+    let position = line.as_ptr().wrapping_add(error.column());
+    let mut text = serde_json::from_slice::<&RawValue>(data).ok()?.get();
+    let mut path = String::from("$");
+    for _ in 0..DEPTH_MAX {
+        let fields = serde_json::from_str::<BTreeMap<String, &RawValue>>(text)
+            .into_iter()
+            .flatten();
+        let items = serde_json::from_str::<Vec<&RawValue>>(text)
+            .into_iter()
+            .flatten()
+            .enumerate();
+        let mut children = fields
+            .map(|(name, raw)| (format!(".{name}"), raw))
+            .chain(items.map(|(index, raw)| (format!("[{index}]"), raw)));
+        let Some((step, child)) = children.find(|(_, raw)| {
+            let range = raw.get().as_bytes().as_ptr_range();
+            (range.start..=range.end).contains(&position)
+        }) else {
+            break;
+        };
+        path += &step;
+        text = child.get();
+    }
+    Some(path)
 }

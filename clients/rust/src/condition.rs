@@ -6,13 +6,16 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::attempt::Attempt;
-use crate::error::{Error, Outcome};
+use crate::error::{Error, Kind, Outcome};
 use crate::operation::OperationFuture;
 use crate::proto::{self, condition::Test, write_options::Strength};
 use crate::request::Request;
 use crate::{
     Client, ConsistencyLevel, Context, Durability, GetResult, Handoff, PutResult, results,
 };
+
+/// The lowest revision that a server can't represent.
+const REVISION_LIMIT: u64 = 1 << 53;
 
 /// A condition for a write in a linearizable bucket. The server checks the condition and writes the key atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,8 +129,20 @@ impl<R: Compare> OnlyIf<R> {
         let id = self.request.identify();
         let mut budget = self.client.inner.budget();
         budget.deadline = budget.deadline.min(Instant::now() + self.limit);
-        // With a revision condition, the server can always determine whether an earlier attempt was applied.
         let condition = self.request.fields().condition.as_ref();
+        if let Some(proto::Condition {
+            test: Some(Test::Revision(revision @ REVISION_LIMIT..)),
+        }) = condition
+        {
+            let message =
+                format!("no key can have revision {revision}: pass that of an earlier result");
+            return Err(Error::invalid(
+                Kind::Write,
+                proto::ErrorReason::InvalidRequest,
+                message,
+            ));
+        }
+        // With a revision condition, the server can always determine whether an earlier attempt was applied.
         let is_certain =
             condition.is_some_and(|condition| matches!(condition.test, Some(Test::Revision(_))));
         self.client

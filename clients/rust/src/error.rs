@@ -368,6 +368,12 @@ impl Error {
         self
     }
 
+    /// Replaces a message that describes one step instead of the caller's operation.
+    pub(crate) fn with_message(mut self, message: impl Into<String>) -> Self {
+        self.0.message = message.into();
+        self
+    }
+
     /// Attaches the request ID of the failed write.
     pub(crate) fn of(mut self, request_id: Option<RequestId>) -> Self {
         self.0.request_id = request_id;

@@ -77,6 +77,7 @@ mod error;
 mod exact;
 mod failover_policy;
 mod field;
+mod finite;
 mod lock;
 mod no_connection;
 mod operation;
@@ -100,6 +101,7 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod unknown_fields;
 mod update;
 mod update_reads;
 mod updater;

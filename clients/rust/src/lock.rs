@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::{oneshot, watch};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::Code;
 
 use crate::backoff::Backoff;
@@ -61,7 +62,32 @@ impl Acquire {
         self
     }
 
+    /// Acquires the lock on a separate task, because a caller that drops its future can't undo a put that is in flight.
     async fn run(mut self) -> Result<Lock, Error> {
+        let (mut caller, result) = oneshot::channel();
+        tokio::spawn(self.client.inner.trace().scope(async move {
+            let holder = self.holder.take().unwrap_or_else(this_process);
+            let mut unresolved = None;
+            let acquired = self
+                .keep_trying(&holder, &mut unresolved, &mut caller)
+                .await;
+            let is_uncertain = acquired.is_err() && unresolved.is_some();
+            // If the caller is gone, this drops the lock, which releases it.
+            drop(caller.send(acquired));
+            if is_uncertain {
+                // If this attempt fails too, the lock expires after its TTL.
+                drop(self.attempt(&holder, &mut unresolved).await);
+            }
+        }));
+        result.await.unwrap_or_else(|_| Err(task_ended()))
+    }
+
+    async fn keep_trying(
+        &self,
+        holder: &str,
+        unresolved: &mut Option<Error>,
+        caller: &mut oneshot::Sender<Result<Lock, Error>>,
+    ) -> Result<Lock, Error> {
         if self.ttl.is_zero() {
             let message = "the TTL of a lock must be greater than zero";
             return Err(Error::invalid(
@@ -70,33 +96,44 @@ impl Acquire {
                 message,
             ));
         }
-        let holder = self.holder.take().unwrap_or_else(this_process);
         let begun = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
         let mut tries = 0;
-        let mut unresolved = None;
         loop {
             tries += 1;
-            let failure = match self.attempt(&holder, &mut unresolved).await {
+            let failure = match self.attempt(holder, unresolved).await {
                 Ok(Attempt::Acquired(lock)) => return Ok(lock),
                 Ok(Attempt::Held { context, by }) => {
-                    unresolved = None;
+                    *unresolved = None;
                     let name = String::from_utf8_lossy(&self.name);
                     let message = format!("the lock {name:?} is held{by}");
                     Error::lock_held(message, &context, tries)
                 }
                 Err(error) if is_worth_waiting(&error, tries == 1) => error,
+                Err(error)
+                    if error
+                        .detail()
+                        .is_some_and(|detail| detail.field == "condition") =>
+                {
+                    return Err(error.with_message(format!(
+                        "a lock requires a linearizable bucket, but {:?} is not linearizable: \
+                         create one with ensure_bucket and ConflictPolicy::Linearizable",
+                        self.bucket
+                    )));
+                }
                 Err(error) => return Err(error),
             };
             let mut delay = backoff.next_delay();
             if let Some(wait) = self.wait {
                 let left = wait.saturating_sub(begun.elapsed());
                 if left.is_zero() {
-                    return Err(unresolved.unwrap_or(failure));
+                    return Err(unresolved.clone().unwrap_or(failure));
                 }
                 delay = delay.min(left);
             }
-            sleep(delay).await;
+            if timeout(delay, caller.closed()).await.is_ok() {
+                return Err(failure);
+            }
         }
     }
 
@@ -164,14 +201,18 @@ impl Acquire {
             context: taken.context,
             state,
         });
-        if (taken.report.replayed || is_retry) && !held.touch().await? {
+        // Create the lock first, so that it is dropped and released if the touch fails.
+        let mut lock = Lock {
+            token: taken.revision.unwrap_or_default(),
+            renewer: None,
+            runtime: Handle::current(),
+            held,
+        };
+        if (taken.report.replayed || is_retry) && !lock.held.touch().await? {
             return Ok(None);
         }
-        Ok(Some(Lock {
-            token: taken.revision.unwrap_or_default(),
-            renewer: tokio::spawn(renew(Arc::clone(&held))).abort_handle(),
-            held,
-        }))
+        lock.renewer = Some(tokio::spawn(renew(Arc::clone(&lock.held))).abort_handle());
+        Ok(Some(lock))
     }
 }
 
@@ -198,17 +239,18 @@ impl IntoFuture for Acquire {
     }
 }
 
-/// A lock that is held until it is released or lost. If you drop the lock without releasing it, it expires after its
-/// [TTL](Acquire::ttl).
+/// A lock that is held until it is released or lost. Dropping the lock releases it in the background. If the runtime
+/// shuts down first, the lock expires after its [TTL](Acquire::ttl).
 ///
 /// The lock is stored as a key with a TTL, which the holder keeps renewing. Safety doesn't depend on synchronized
 /// clocks. The holder measures the TTL from the time it sent its last successful renewal. The servers measure the TTL
 /// from the time that renewal arrived. The holder therefore considers the lock lost before the key expires.
-#[must_use = "dropping a lock stops its renewal, so the lock expires"]
+#[must_use = "dropping a lock releases it"]
 pub struct Lock {
     held: Arc<Held>,
     token: u64,
-    renewer: AbortHandle,
+    renewer: Option<AbortHandle>,
+    runtime: Handle,
 }
 
 impl Lock {
@@ -237,25 +279,39 @@ impl Lock {
     /// Releases the lock. This is safe to call if the lock was lost. If the release fails, the lock expires after its
     /// [TTL](Acquire::ttl).
     pub async fn release(&self) -> Result<(), Error> {
-        self.renewer.abort();
-        let held = &self.held;
-        held.state.send_replace(None);
-        let deleted = held
+        self.stop_renewing();
+        // The release continues if the caller drops this future.
+        let release = self
+            .held
             .client
-            .delete(&held.bucket, &held.name)
-            .options(exact())
-            .context(&held.context);
-        match deleted.await {
-            Err(error) if !is_lost(&error) => Err(error),
-            _ => Ok(()),
+            .inner
+            .trace()
+            .scope(Arc::clone(&self.held).delete());
+        tokio::spawn(release)
+            .await
+            .unwrap_or_else(|_| Err(task_ended()))
+    }
+
+    /// Returns false if the lock was already lost or released.
+    fn stop_renewing(&self) -> bool {
+        if let Some(renewer) = &self.renewer {
+            renewer.abort();
         }
+        self.held.state.send_replace(None).is_some()
     }
 }
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        self.renewer.abort();
+        if self.stop_renewing() {
+            self.runtime.spawn(Arc::clone(&self.held).delete());
+        }
     }
+}
+
+fn task_ended() -> Error {
+    let message = "the lock's task panicked, or its runtime shut down";
+    Error::local(Kind::Write, Code::Cancelled, message).with_outcome(Some(Outcome::Unknown))
 }
 
 impl fmt::Debug for Lock {
@@ -279,6 +335,14 @@ struct Held {
 }
 
 impl Held {
+    async fn delete(self: Arc<Self>) -> Result<(), Error> {
+        let delete = self.client.delete(&self.bucket, &self.name);
+        match delete.options(exact()).context(&self.context).await {
+            Err(error) if !is_lost(&error) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Renews the lease and returns whether the lock is still held.
     async fn touch(&self) -> Result<bool, Error> {
         let sent = Instant::now();

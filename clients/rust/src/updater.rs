@@ -25,6 +25,8 @@ pub(crate) struct UpdateOptions {
     pub(crate) write: Option<WriteOptions>,
     pub(crate) ttl: Option<Duration>,
     pub(crate) keep_expiry: bool,
+    /// Makes an update without a resolver fail if its write creates siblings.
+    pub(crate) reports_siblings: bool,
 }
 
 /// Returns the expiry that preserves the expiration of the values in `found`, or `None` if there are no values.
@@ -72,6 +74,7 @@ pub(crate) struct Updater<'a> {
     inherited: Inherited,
     ttl: Option<Duration>,
     keep_expiry: bool,
+    reports_siblings: bool,
     /// The time and attempt limits for the whole update.
     budget: Budget,
 }
@@ -101,6 +104,7 @@ impl<'a> Updater<'a> {
             inherited,
             ttl: options.ttl,
             keep_expiry: options.keep_expiry,
+            reports_siblings: options.reports_siblings,
             budget: client.inner.budget(),
         }
     }
@@ -139,6 +143,9 @@ impl<'a> Updater<'a> {
                 Ok(written) => return self.resolve_siblings(value, written, races).await,
                 Err(error) if is_lost_race(&error) => {
                     if races.lost + 1 >= self.client.inner.update_attempts || !races.pause().await {
+                        let error = error.with_message(
+                            "other clients kept writing the key first, so the update gave up",
+                        );
                         return Err(error.after_lost_races(UnresolvedConflict {
                             versions,
                             context: current.context,
@@ -249,7 +256,7 @@ impl<'a> Updater<'a> {
             context: written.context,
             versions_held: written.versions_held,
         };
-        if self.resolver.is_none() {
+        if self.resolver.is_none() && !self.reports_siblings {
             return Ok(updated);
         }
         for _ in 0..self.client.inner.update_attempts {

@@ -5,11 +5,12 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::task::Poll;
 use std::time::{Duration, SystemTime};
 
 use kindred_client::testing::TestServer;
 use kindred_client::{
-    BlindWrite, BucketEvent, Client, ClientBuilder, Code, ConflictMode, ConflictPolicy,
+    BlindWrite, BucketEvent, Client, ClientBuilder, Code, Condition, ConflictMode, ConflictPolicy,
     ConsistencyLevel, Durability, Expiry, GetResult, Outcome, Put, ReadOptions, WatchEvent,
     WriteOptions, last_value, last_writer,
 };
@@ -49,10 +50,80 @@ async fn against_a_test_server() {
     streams_do_not_block_other_calls(server.client()).await;
     defaults_spare_linearizable_buckets(&server).await;
     racing_updates_keep_the_expiry(server.client()).await;
+    updates_keep_only_unknown_fields(server.client()).await;
+    errors_describe_the_call(server.client()).await;
+    a_lock_is_free_after_any_step(server.client()).await;
     the_clock_expires_keys(&server).await;
     let endpoint = server.endpoint().to_owned();
     drop(server);
     assert!(TcpStream::connect(endpoint).is_err());
+}
+
+async fn updates_keep_only_unknown_fields(client: &Client) {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    struct User {
+        #[serde(alias = "login")]
+        name: String,
+        roles: std::collections::HashSet<u8>,
+    }
+    let stored = r#"{"login":"ann","age":7,"roles":[1,2,3,4,5]}"#;
+    client.put("default", "aliased", stored).await.unwrap();
+    let users = client.bucket::<User>("default");
+    users.update("aliased", Option::unwrap).await.unwrap();
+    let read = client
+        .bucket::<serde_json::Value>("default")
+        .get("aliased")
+        .await;
+    let user = read.unwrap().unwrap();
+    assert!(
+        user["name"] == "ann" && user["age"] == 7 && user["login"].is_null(),
+        "{user}"
+    );
+}
+
+async fn errors_describe_the_call(client: &Client) {
+    let error = client.lock("default", "key").await.unwrap_err();
+    assert!(error.message().starts_with("a lock requires"), "{error}");
+    let delete = client.delete("exact", "key");
+    let error = delete
+        .only_if(Condition::Revision(u64::MAX))
+        .await
+        .unwrap_err();
+    assert!(error.message().contains("revision"), "{error}");
+
+    let numbers = client.bucket::<u8>("default");
+    let update = numbers.update("unmerged", |_| {
+        let race = numbers.put("unmerged", &1).into_future();
+        tokio::task::block_in_place(|| Handle::current().block_on(race)).unwrap();
+        2
+    });
+    assert!(update.await.unwrap_err().conflict().unwrap().applied);
+}
+
+/// Drops a task that acquires, holds and releases a lock at each point where the task waits.
+async fn a_lock_is_free_after_any_step(client: &Client) {
+    let lock = || client.lock("exact", "dropped").ttl(HOUR).wait(HANG);
+    for steps in 1.. {
+        let mut work = Box::pin(async {
+            let held = lock().await.unwrap();
+            tokio::task::yield_now().await;
+            held.release().await.unwrap();
+        });
+        let mut left = steps;
+        let finished = std::future::poll_fn(|task| {
+            left -= 1;
+            match work.as_mut().poll(task) {
+                Poll::Pending if left > 0 => Poll::Pending,
+                state => Poll::Ready(state.is_ready()),
+            }
+        })
+        .await;
+        drop(work);
+        lock().await.unwrap().release().await.unwrap();
+        if finished {
+            break;
+        }
+    }
 }
 
 async fn missing_buckets_are_created(client: &Client) {

@@ -14,7 +14,7 @@ use super::{Op, OpResult, client_of, found, request_id, stored};
 use crate::batcher::{CALLS_MAX, CALLS_MIN, Timing};
 use crate::proto::{self, ErrorReason, WriteOutcome};
 use crate::retry::Budget;
-use crate::{Client, ClientBuilder, Condition, Outcome, request};
+use crate::{Client, ClientBuilder, Outcome, request};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -329,7 +329,6 @@ async fn calls_that_could_harm_others_are_unary() {
     let node = node().await;
     let (client, _held) = batching(&node, client_of(&[&node])).await;
     let put = || client.put("default", "unary", "");
-    _ = put().only_if(Condition::Revision(1 << 53)).await.unwrap();
     put().ttl(Duration::MAX).await.unwrap();
     client
         .put("default", "unary", "x".repeat(5_000))
@@ -338,7 +337,7 @@ async fn calls_that_could_harm_others_are_unary() {
     _ = client.get("default", "large").await.unwrap();
     _ = client.get("default", "unary").await.unwrap();
     client.counter("default", "unary").add(1).await.unwrap();
-    assert_eq!(batched_and_unary(&node, "unary"), (0, 5));
+    assert_eq!(batched_and_unary(&node, "unary"), (0, 4));
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! Typed buckets, whose values are arrays of strings, and the creation of buckets.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use kindred_client::{Client, ConflictPolicy};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::json::{self, Failure, bytes, text};
@@ -16,6 +17,7 @@ pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
     }
     let (key, prefix) = (bytes(request, "key")?, bytes(request, "prefix")?);
     Ok(match text(request, "method") {
+        "order" => order(client, request).await?,
         "get" => json!({ "value": bucket.get(key).await? }),
         "getMany" => {
             let keys = request["keys"].as_array().into_iter().flatten();
@@ -51,6 +53,71 @@ pub(crate) async fn execute(client: &Client, request: &Json) -> Result {
         }
         "deletePrefix" => json!({ "deleted": bucket.delete_prefix(prefix).await? }),
         method => return Err(Failure::Unknown(format!("unknown method {method}"))),
+    })
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Order {
+    id: i64,
+    paid: bool,
+    note: String,
+    price: f64,
+    coupon: Option<String>,
+    tags: Vec<String>,
+    counts: HashMap<String, u32>,
+    items: Vec<Item>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Item {
+    name: String,
+}
+
+async fn order(client: &Client, request: &Json) -> Result {
+    let orders = client.bucket::<Order>(text(request, "bucket"));
+    let orders = orders.resolver(|mut all| Order {
+        items: all.iter().flat_map(|order| order.items.clone()).collect(),
+        ..all.pop().unwrap_or_default()
+    });
+    let (key, item) = (bytes(request, "key")?, |name: &str| Item {
+        name: name.into(),
+    });
+    Ok(match text(request, "action") {
+        action @ ("put" | "putNaN") => {
+            let sample = Order {
+                id: 1_234_567_890_123_456_789,
+                note: "<é😀>".into(),
+                price: if action == "put" { 0.1 } else { f64::NAN },
+                counts: [("a".into(), 1)].into(),
+                items: vec![item("tea")],
+                ..Order::default()
+            };
+            orders.put(key, &sample).await?;
+            json!({})
+        }
+        "list" => {
+            let (mut listed, mut keys, mut errors) = (orders.list(""), Vec::new(), 0);
+            while let Some(entry) = listed.next().await {
+                match entry {
+                    Ok((key, _)) => keys.push(String::from_utf8_lossy(&key).into_owned()),
+                    Err(_) => errors += 1,
+                }
+            }
+            json!({ "keys": keys, "errors": errors })
+        }
+        action => {
+            let update = orders.update(key, |order| {
+                let mut order = order.unwrap_or_default();
+                if action == "pay" {
+                    order.paid = true;
+                    order.items.push(item("receipt"));
+                } else {
+                    order.items[0] = item("coffee");
+                }
+                order
+            });
+            json!({ "id": update.await?.id.to_string() })
+        }
     })
 }
 
