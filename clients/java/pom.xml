@@ -42,9 +42,11 @@
     <!-- A fixed timestamp makes the build reproducible. -->
     <project.build.outputTimestamp>2026-11-27T00:00:00Z</project.build.outputTimestamp>
 
-    <!-- The protocol module also uses the grpc and protobuf versions for the code generators. -->
+    <!-- The protocol module also uses the grpc version for its code generator. -->
     <grpc.version>1.83.1</grpc.version>
     <protobuf.version>4.36.2</protobuf.version>
+    <!-- Generated code rejects a runtime that is older than its protoc, so this is the lowest supported protobuf. -->
+    <protoc.version>4.28.3</protoc.version>
     <lz4.version>1.14.0</lz4.version>
     <gson.version>2.15.0</gson.version>
     <junit.version>5.14.4</junit.version>

@@ -1,5 +1,6 @@
 package io.kindred.client;
 
+import io.grpc.Status;
 import io.kindred.v1.DeleteRequest;
 import io.kindred.v1.GetResponse;
 import io.kindred.v1.KeyValueServiceGrpc;
@@ -17,6 +18,8 @@ public final class AsyncConditionalWrites {
           .handoff(Handoff.STRICT)
           .durability(Durability.SYNC_QUORUM)
           .build();
+
+  private static final int REVISION_BITS = 53;
 
   private final Engine engine;
   private final Condition condition;
@@ -73,6 +76,9 @@ public final class AsyncConditionalWrites {
    * @return whether the value was stored, and the key's revision
    */
   public CompletableFuture<ConditionalResult> put(Key key, Value value) {
+    if (hasImpossibleRevision()) {
+      return rejectRevision();
+    }
     WriteOptions write = options.write().orElseThrow().identified();
     Attempts attempts = engine.newWrite(write.requestId().orElseThrow());
     PutRequest request =
@@ -101,6 +107,9 @@ public final class AsyncConditionalWrites {
    * @return whether the key was deleted, and the key's revision
    */
   public CompletableFuture<ConditionalResult> delete(Key key) {
+    if (hasImpossibleRevision()) {
+      return rejectRevision();
+    }
     WriteOptions write = options.write().orElseThrow().identified();
     Attempts attempts = engine.newWrite(write.requestId().orElseThrow());
     DeleteRequest request =
@@ -120,6 +129,18 @@ public final class AsyncConditionalWrites {
                 Responses.delete(response),
                 current(response.hasCurrent(), response.getCurrent()),
                 outcome(attempts)));
+  }
+
+  private boolean hasImpossibleRevision() {
+    return condition instanceof Condition.Revision given && given.revision() >>> REVISION_BITS != 0;
+  }
+
+  private static CompletableFuture<ConditionalResult> rejectRevision() {
+    return CompletableFuture.failedFuture(
+        new KindredException(
+            "no key can have this revision: pass that of an earlier result",
+            Status.Code.INVALID_ARGUMENT,
+            WriteOutcome.NOT_APPLIED));
   }
 
   private static Optional<GetResponse> current(boolean present, GetResponse current) {

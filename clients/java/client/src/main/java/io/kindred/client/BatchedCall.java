@@ -95,12 +95,10 @@ final class BatchedCall implements Context.CancellationListener {
     } else if (request instanceof PutRequest put) {
       builder.setPut(put);
       decodable =
-          isDecodable(put.getCondition().getRevision())
-              && isDecodable(put.getTtl().getSeconds())
-              && isDecodable(put.getExpireTime().getSeconds());
+          isDecodable(put.getTtl().getSeconds()) && isDecodable(put.getExpireTime().getSeconds());
     } else if (request instanceof DeleteRequest delete) {
       builder.setDelete(delete);
-      decodable = isDecodable(delete.getCondition().getRevision());
+
     } else {
       builder.setUpdate((UpdateRequest) request);
       decodable = isDecodable(builder.getUpdate().getTtl().getSeconds());

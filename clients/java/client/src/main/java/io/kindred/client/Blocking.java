@@ -2,9 +2,14 @@ package io.kindred.client;
 
 import io.grpc.Context;
 import io.grpc.Status;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /** Adapts asynchronous operations for the blocking API. */
@@ -13,7 +18,64 @@ final class Blocking {
   private static final long PAUSE_MILLIS_FIRST = 10;
   private static final long PAUSE_MILLIS_MAX = 400;
 
+  /**
+   * Holds the blocked thread's executor until its operation takes it. Other operations can inherit
+   * the context, but must not depend on that thread.
+   */
+  private static final Context.Key<AtomicReference<Executor>> CALLBACKS = Context.key("callbacks");
+
   private Blocking() {}
+
+  /**
+   * Like {@link #call}, but the waiting thread runs the tasks that are passed to {@link
+   * #callbacks}.
+   */
+  static <T> T callWithCallbacks(Supplier<CompletableFuture<T>> operation) {
+    BlockingQueue<Runnable> tasks = new LinkedBlockingQueue<>();
+    Context.CancellableContext context = Context.current().withCancellation();
+    boolean interrupted = false;
+    try {
+      CompletableFuture<T> future =
+          begin(context.withValue(CALLBACKS, new AtomicReference<>(tasks::add)), operation);
+      Runnable end = () -> {};
+      future.whenComplete((value, error) -> tasks.add(end));
+      while (true) {
+        try {
+          Runnable task = tasks.take();
+          if (task == end) {
+            return future.get();
+          }
+          task.run();
+        } catch (InterruptedException e) {
+          interrupted = true;
+          context.cancel(e);
+        }
+      }
+    } catch (ExecutionException e) {
+      throw thrownHere(e.getCause());
+    } finally {
+      context.cancel(null);
+      if (interrupted) {
+        Thread.currentThread().interrupt();
+      }
+    }
+  }
+
+  /** Returns the executor for the caller's code in an operation that is starting. */
+  static Executor callbacks() {
+    AtomicReference<Executor> caller = CALLBACKS.get();
+    return caller == null ? Runnable::run : caller.getAndSet(Runnable::run);
+  }
+
+  static <T> Consumer<T> onCaller(Consumer<? super T> callback) {
+    Executor caller = callbacks();
+    return item -> caller.execute(() -> callback.accept(item));
+  }
+
+  /** Waits for an operation that must finish even if the thread is interrupted. */
+  static void finish(CompletableFuture<?> operation) {
+    call(() -> operation);
+  }
 
   /**
    * Starts an operation and waits for it. Interrupting the thread cancels the operation, which then
@@ -75,8 +137,7 @@ final class Blocking {
     return new KindredException("canceled by the caller", Status.Code.CANCELLED, outcome);
   }
 
-  private static <T> CompletableFuture<T> begin(
-      Context context, Supplier<CompletableFuture<T>> operation) {
+  static <T> CompletableFuture<T> begin(Context context, Supplier<CompletableFuture<T>> operation) {
     Context previous = context.attach();
     try {
       return operation.get();

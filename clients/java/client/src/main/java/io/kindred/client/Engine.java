@@ -3,6 +3,7 @@ package io.kindred.client;
 import io.grpc.Context;
 import io.grpc.Deadline;
 import io.grpc.MethodDescriptor;
+import io.grpc.Status;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -216,7 +217,9 @@ final class Engine {
     try {
       limited = context.withDeadlineAfter(limit.toNanos(), TimeUnit.NANOSECONDS, timer);
     } catch (RejectedExecutionException closed) {
-      return CompletableFuture.failedFuture(closed);
+      return CompletableFuture.failedFuture(
+          new KindredException(
+              "the client is closed", Status.Code.UNAVAILABLE, WriteOutcome.NOT_APPLIED));
     }
     Context previous = limited.attach();
     try {

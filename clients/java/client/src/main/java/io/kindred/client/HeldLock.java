@@ -84,14 +84,15 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /**
-   * Releases the lock. This is safe even if the lock was lost. If the release fails, the lock
-   * expires after its {@linkplain KindredLock#withTtl TTL}.
+   * Releases the lock. This is safe even if the lock was lost, and works even if the thread is
+   * interrupted or its gRPC context is canceled. If the release fails, the lock expires after its
+   * {@linkplain KindredLock#withTtl TTL}.
    *
    * @throws KindredException if the operation fails
    */
   @Override
   public void close() {
-    Blocking.call(this::releaseAsync);
+    Blocking.finish(releaseAsync());
   }
 
   /**
@@ -103,8 +104,7 @@ public final class HeldLock implements AutoCloseable {
     ended.complete(null);
     DeleteOptions options =
         DeleteOptions.replacing(context).withWrite(AsyncConditionalWrites.EXACT);
-    return client
-        .delete(key, options)
+    return Blocking.begin(Context.current().fork(), () -> client.delete(key, options))
         .handle(
             (deleted, error) -> {
               if (error != null && !isOver(error)) {
@@ -138,7 +138,7 @@ public final class HeldLock implements AutoCloseable {
       ended.complete(null);
       return;
     }
-    touch(left.compareTo(interval) < 0 ? left : interval)
+    touch(left.compareTo(interval) < 0 ? left : interval, Context.ROOT)
         .whenComplete(
             (held, error) -> {
               if (error != null) {
@@ -152,12 +152,12 @@ public final class HeldLock implements AutoCloseable {
   }
 
   /** Renews the lease and returns whether the lock is still held. */
-  CompletableFuture<Boolean> touch(Duration limit) {
+  CompletableFuture<Boolean> touch(Duration limit, Context caller) {
     long sentNanos = System.nanoTime();
     TouchOptions options =
         TouchOptions.DEFAULT.withContext(context).withWrite(AsyncConditionalWrites.EXACT);
     return engine
-        .within(limit, Context.ROOT, () -> client.touch(key, Expiry.after(ttl), options))
+        .within(limit, caller, () -> client.touch(key, Expiry.after(ttl), options))
         .handle(
             (touched, error) -> {
               if (error != null && !isOver(error)) {

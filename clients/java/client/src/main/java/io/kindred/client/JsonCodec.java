@@ -2,14 +2,18 @@ package io.kindred.client;
 
 import com.google.gson.Gson;
 import com.google.gson.GsonBuilder;
+import com.google.gson.JsonElement;
 import com.google.gson.JsonIOException;
-import com.google.gson.Strictness;
-import com.google.gson.ToNumberPolicy;
+import com.google.gson.JsonSyntaxException;
 import com.google.gson.TypeAdapter;
 import com.google.gson.reflect.TypeToken;
 import com.google.gson.stream.JsonReader;
+import com.google.gson.stream.JsonToken;
 import com.google.gson.stream.JsonWriter;
 import java.io.IOException;
+import java.io.StringReader;
+import java.math.BigDecimal;
+import java.math.BigInteger;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
@@ -20,7 +24,8 @@ import java.time.ZonedDateTime;
 import java.util.function.Function;
 
 /**
- * The default codec. It uses Gson because gRPC already depends on it.
+ * The default codec. It uses Gson because gRPC already depends on it. Frameworks choose the version
+ * of Gson, so this class uses only the API of Gson 2.10.1.
  *
  * @param <T> the value type
  */
@@ -28,11 +33,12 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
 
   static final Gson GSON =
       new GsonBuilder()
-          .setStrictness(Strictness.STRICT)
           .disableHtmlEscaping()
           // Without this option, Gson drops the map entries whose value is null.
           .serializeNulls()
-          .setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE)
+          .setObjectToNumberStrategy(JsonCodec::untypedNumber)
+          .registerTypeAdapter(long.class, exactLong())
+          .registerTypeAdapter(Long.class, exactLong())
           .registerTypeAdapter(Instant.class, asText(Instant::parse))
           .registerTypeAdapter(Duration.class, asText(Duration::parse))
           .registerTypeAdapter(LocalDate.class, asText(LocalDate::parse))
@@ -53,7 +59,22 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
 
   @Override
   public Value encode(T value) {
-    String json = gson.toJson(value, type.getType());
+    String json;
+    try {
+      json = gson.toJson(value, type.getType());
+    } catch (IllegalArgumentException e) {
+      // Gson doesn't name the field of a NaN.
+      check(
+          gson.newBuilder()
+              .serializeSpecialFloatingPointValues()
+              .create()
+              .toJsonTree(value, type.getType()),
+          "$");
+      throw e;
+    }
+    if (hasUnpairedSurrogate(json)) {
+      check(gson.toJsonTree(value, type.getType()), "$");
+    }
     if (json.equals("null")) {
       // Gson writes null for an anonymous or local class.
       throw new IllegalArgumentException(
@@ -67,7 +88,73 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
     if (!stored.data().toByteString().isValidUtf8()) {
       throw new IllegalArgumentException("the data is not valid UTF-8");
     }
-    return gson.fromJson(stored.text(), type);
+    if (gson != GSON) {
+      return gson.fromJson(stored.text(), type);
+    }
+    // Unlike fromJson, a plain reader rejects malformed JSON in every version of Gson.
+    JsonReader in = new JsonReader(new StringReader(stored.text()));
+    try {
+      T value = gson.getAdapter(type).read(in);
+      if (in.peek() != JsonToken.END_DOCUMENT) {
+        throw new IOException("there is more data after the value");
+      }
+      return value;
+    } catch (IOException | RuntimeException e) {
+      throw new JsonSyntaxException(in.getPreviousPath() + ": " + e.getMessage(), e);
+    }
+  }
+
+  /** Throws an exception that names the first field that JSON in UTF-8 can't represent. */
+  private static void check(JsonElement value, String path) {
+    if (hasUnpairedSurrogate(value.isJsonPrimitive() ? path + value : path)) {
+      throw new IllegalArgumentException(
+          path + " has an unpaired surrogate, which UTF-8 cannot represent");
+    } else if (value.isJsonObject()) {
+      value.getAsJsonObject().asMap().forEach((name, field) -> check(field, path + "." + name));
+    } else if (value.isJsonArray()) {
+      for (int i = 0; i < value.getAsJsonArray().size(); i++) {
+        check(value.getAsJsonArray().get(i), path + "[" + i + "]");
+      }
+    } else if (value.toString().matches("NaN|-?Infinity")) {
+      throw new IllegalArgumentException(path + " is " + value + ", which JSON cannot represent");
+    }
+  }
+
+  private static boolean hasUnpairedSurrogate(String text) {
+    int index = 0;
+    while (index < text.length()) {
+      int point = text.codePointAt(index);
+      if (point >= Character.MIN_SURROGATE && point <= Character.MAX_SURROGATE) {
+        return true;
+      }
+      index += Character.charCount(point);
+    }
+    return false;
+  }
+
+  private static Number untypedNumber(JsonReader in) throws IOException {
+    String digits = in.nextString();
+    if (digits.contains(".") || digits.contains("e") || digits.contains("E")) {
+      double number = Double.parseDouble(digits);
+      return Double.isFinite(number) ? number : new BigDecimal(digits);
+    }
+    BigInteger integer = new BigInteger(digits);
+    return integer.bitLength() < Long.SIZE ? integer.longValue() : integer;
+  }
+
+  /** Gson's own adapter rounds a number that is just outside the range of a long. */
+  private static TypeAdapter<Long> exactLong() {
+    return new TypeAdapter<Long>() {
+      @Override
+      public void write(JsonWriter out, Long value) throws IOException {
+        out.value(value.longValue());
+      }
+
+      @Override
+      public Long read(JsonReader in) throws IOException {
+        return new BigDecimal(in.nextString()).longValueExact();
+      }
+    }.nullSafe();
   }
 
   private static <V> TypeAdapter<V> asText(Function<String, V> parse) {

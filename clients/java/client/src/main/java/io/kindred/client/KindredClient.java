@@ -296,12 +296,12 @@ public final class KindredClient implements AutoCloseable {
    *
    * @param keys at most 1,000 keys
    * @param options the read options; a minimum context is not allowed because contexts are per key
-   * @param onItem called once per key, in any order, by one thread at a time
+   * @param onItem called once per key, in any order, on the calling thread
    * @throws KindredException if the whole batch is rejected
    */
   public void batchGet(
       List<Key> keys, ReadOptions options, Consumer<? super BatchItem<GetResult>> onItem) {
-    Blocking.call(() -> async.batchGet(keys, options, onItem));
+    Blocking.callWithCallbacks(() -> async.batchGet(keys, options, Blocking.onCaller(onItem)));
   }
 
   /**
@@ -337,14 +337,15 @@ public final class KindredClient implements AutoCloseable {
    *     order
    * @param options the defaults for mutations without write options; a request ID set here
    *     identifies the whole batch
-   * @param onItem called once per mutation, in any order, by one thread at a time
+   * @param onItem called once per mutation, in any order, on the calling thread
    * @throws KindredException if the whole batch is rejected
    */
   public void batchWrite(
       List<Mutation> mutations,
       WriteOptions options,
       Consumer<? super BatchItem<WriteResult>> onItem) {
-    Blocking.call(() -> async.batchWrite(mutations, options, onItem));
+    Blocking.callWithCallbacks(
+        () -> async.batchWrite(mutations, options, Blocking.onCaller(onItem)));
   }
 
   /**
@@ -391,7 +392,7 @@ public final class KindredClient implements AutoCloseable {
    * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step) {
-    return Blocking.call(() -> async.update(key, step));
+    return Blocking.callWithCallbacks(() -> async.update(key, step));
   }
 
   /**
@@ -407,7 +408,7 @@ public final class KindredClient implements AutoCloseable {
    * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step, UpdateOptions options) {
-    return Blocking.call(() -> async.update(key, step, options));
+    return Blocking.callWithCallbacks(() -> async.update(key, step, options));
   }
 
   /**

@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 
 /**
  * A distributed lock that one process holds at a time. The holder creates a key in a linearizable
@@ -24,6 +25,9 @@ public final class KindredLock {
 
   private static final Duration DEFAULT_TTL = Duration.ofSeconds(10);
   private static final Duration BACKOFF_FIRST = Duration.ofMillis(25);
+
+  /** How long a failed acquisition waits for its cleanup, in case the client is closed next. */
+  private static final long CLEANUP_WAIT_MILLIS = 250;
 
   private final KindredAsyncClient client;
   private final Engine engine;
@@ -128,24 +132,17 @@ public final class KindredLock {
      */
     private KindredException unresolved;
 
+    /** A lock whose put was applied but whose first renewal failed, or null if there is none. */
+    private HeldLock unconfirmed;
+
     void attempt() {
-      if (result.isDone()) {
-        return;
-      }
-      if (context.isCancelled()) {
-        result.completeExceptionally(engine.newWrite(RequestId.random()).cancelled(false, ""));
+      if (result.isDone() || context.isCancelled()) {
+        giveUp(engine.newWrite(RequestId.random()).cancelled(false, ""));
         return;
       }
       tries++;
       long sentNanos = System.nanoTime();
-      AsyncConditionalWrites fresh =
-          client.when(Condition.absent()).returningCurrent().expiring(Expiry.after(ttl));
-      AsyncConditionalWrites write =
-          unresolved == null ? fresh : unresolved.requestId().map(fresh::named).orElse(fresh);
-      // Time out the put after one TTL. If the response took any longer, the lease might already
-      // have expired.
-      engine
-          .within(ttl, context, () -> engine.inTrace(trace, () -> write.put(key, value)))
+      put(context)
           .whenComplete(
               (taken, error) -> {
                 if (error != null) {
@@ -158,6 +155,40 @@ public final class KindredLock {
               });
     }
 
+    private CompletableFuture<ConditionalResult> put(Context caller) {
+      AsyncConditionalWrites fresh =
+          client.when(Condition.absent()).returningCurrent().expiring(Expiry.after(ttl));
+      AsyncConditionalWrites write =
+          unresolved == null ? fresh : unresolved.requestId().map(fresh::named).orElse(fresh);
+      // Time out the put after one TTL. If the response took any longer, the lease might already
+      // have expired.
+      return engine.within(ttl, caller, () -> engine.inTrace(trace, () -> write.put(key, value)));
+    }
+
+    /**
+     * Releases the lock if an attempt may have taken it, and reports the error. If the release
+     * fails too, the lock expires after its TTL.
+     */
+    private void giveUp(Throwable error) {
+      CompletableFuture<HeldLock> taken =
+          unresolved == null
+              ? CompletableFuture.completedFuture(unconfirmed)
+              : put(context.fork()).thenApply(this::lockOf);
+      taken
+          .thenCompose(
+              lock -> lock == null ? CompletableFuture.completedFuture(null) : lock.releaseAsync())
+          .copy()
+          .orTimeout(CLEANUP_WAIT_MILLIS, TimeUnit.MILLISECONDS)
+          .whenCompleteAsync(
+              (released, failure) -> result.completeExceptionally(error), engine::execute);
+    }
+
+    private HeldLock lockOf(ConditionalResult resent) {
+      return resent instanceof ConditionalResult.Applied applied
+          ? new HeldLock(client, engine, key, ttl, applied, beganNanos)
+          : unconfirmed;
+    }
+
     private void taken(ConditionalResult.Applied applied, long sentNanos) {
       HeldLock lock = new HeldLock(client, engine, key, ttl, applied, sentNanos);
       if (!applied.write().report().replayed() && unresolved == null) {
@@ -166,10 +197,11 @@ public final class KindredLock {
       }
       // If the lock was acquired by an earlier attempt, its lease may have expired since then.
       // Renew it to check.
-      lock.touch(ttl)
+      lock.touch(ttl, context)
           .whenComplete(
               (held, error) -> {
                 if (error != null) {
+                  unconfirmed = lock;
                   failed(HeldLock.cause(error));
                 } else if (held) {
                   hold(lock);
@@ -203,8 +235,27 @@ public final class KindredLock {
       if (error instanceof KindredException known && isWorthWaiting(known)) {
         retryOrFail(unresolved == null ? known : unresolved);
       } else {
-        result.completeExceptionally(error);
+        giveUp(explained(error));
       }
+    }
+
+    /** Rewords the rejection of a condition, which the caller never passed. */
+    private Throwable explained(Throwable error) {
+      if (!(error instanceof KindredException known)
+          || known.detail().filter(detail -> detail.field().equals("condition")).isEmpty()) {
+        return error;
+      }
+      return new KindredException(
+          "a lock requires a linearizable bucket, but "
+              + key
+              + " is not in one: create one with ensureBucket and Policy.LINEARIZABLE",
+          known.code(),
+          known.outcome(),
+          known.detail(),
+          known.requestId(),
+          known.attempts(),
+          known.endpoint(),
+          known.getCause());
     }
 
     /**
@@ -212,7 +263,7 @@ public final class KindredLock {
      * overloaded, or the leader is changing.
      */
     private boolean isWorthWaiting(KindredException error) {
-      if (context.isCancelled()) {
+      if (context.isCancelled() || engine.timer().isShutdown()) {
         return false;
       }
       boolean fromNode = error.detail().isPresent();
@@ -240,7 +291,7 @@ public final class KindredLock {
       if (maxWait.isPresent()) {
         Duration left = maxWait.get().minusNanos(System.nanoTime() - beganNanos);
         if (left.isNegative() || left.isZero()) {
-          result.completeExceptionally(failure);
+          giveUp(failure);
           return;
         }
         wait = wait.compareTo(left) < 0 ? wait : left;

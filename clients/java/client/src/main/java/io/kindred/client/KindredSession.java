@@ -111,7 +111,7 @@ public final class KindredSession {
    * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step) {
-    return Blocking.call(() -> async.update(key, step));
+    return Blocking.callWithCallbacks(() -> async.update(key, step));
   }
 
   /**
@@ -124,6 +124,6 @@ public final class KindredSession {
    * @throws KindredException if the operation fails
    */
   public UpdateResult update(Key key, Update.Step step, UpdateOptions options) {
-    return Blocking.call(() -> async.update(key, step, options));
+    return Blocking.callWithCallbacks(() -> async.update(key, step, options));
   }
 }

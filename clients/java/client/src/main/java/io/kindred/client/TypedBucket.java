@@ -155,7 +155,10 @@ public final class TypedBucket<T> {
   /**
    * Reads a key, applies a function and writes the result. The key keeps its expiration time, and a
    * new key gets the bucket's default TTL. In a linearizable bucket, the update is atomic. In a
-   * siblings bucket, concurrent updates create siblings, which the resolver merges.
+   * siblings bucket, concurrent updates create siblings, which the resolver merges. Without a
+   * resolver, an update that creates siblings throws a {@link ConflictException}. The function and
+   * the resolver run on the calling thread. With a JSON codec, the value keeps the fields that its
+   * type doesn't know.
    *
    * @param key the key
    * @param change computes the new value from the current one; called again only if the previous
@@ -183,13 +186,14 @@ public final class TypedBucket<T> {
     AtomicReference<Value> written = new AtomicReference<>();
     Update.Step step =
         current -> {
-          written.set(encode(change.apply(current.map(stored -> decode(key, stored)))));
+          Value changed = encode(change.apply(current.map(stored -> decode(key, stored))));
+          written.set(UnknownFields.keep(codec, changed, current.stream().toList()));
           return Update.put(written.get());
         };
     KindredAsyncClient async = client.async();
     UpdateOptions options = UpdateOptions.DEFAULT.withExpiry(expiry);
     UpdateResult result =
-        Blocking.call(
+        Blocking.callWithCallbacks(
             () ->
                 new UpdateOperation(
                         async,
@@ -197,9 +201,9 @@ public final class TypedBucket<T> {
                         key,
                         step,
                         options,
-                        resolverOf(key),
+                        resolverOf(key, true),
                         Optional.empty())
-                    .startWithDefaultTtl());
+                    .startTyped());
     // The result has no value if another client deleted the key right after the write.
     return decode(key, result.value().orElseGet(written::get));
   }
@@ -324,26 +328,27 @@ public final class TypedBucket<T> {
         result.fold(
             found -> Optional.of(found.value()),
             conflict ->
-                resolverOf(key)
+                resolverOf(key, false)
                     .orElseThrow(() -> unresolved(key, conflict))
                     .resolve(conflict.versions()),
             absent -> Optional.empty());
     return stored.map(value -> decode(key, value));
   }
 
-  private Optional<Resolver> resolverOf(Key key) {
+  private Optional<Resolver> resolverOf(Key key, boolean writes) {
     if (resolver.isEmpty()) {
       return client.async().resolver(key);
     }
     return Optional.of(
         versions -> {
-          List<T> siblings =
+          List<Value> stored =
               versions.stream()
                   .sorted(Comparator.comparing(Version::writtenAt).thenComparing(Version::dot))
                   .flatMap(version -> version.value().stream())
-                  .map(stored -> decode(key, stored))
                   .toList();
-          return Optional.of(encode(resolver.get().resolve(siblings)));
+          List<T> siblings = stored.stream().map(value -> decode(key, value)).toList();
+          Value merged = encode(resolver.get().resolve(siblings));
+          return Optional.of(writes ? UnknownFields.keep(codec, merged, stored) : merged);
         });
   }
 

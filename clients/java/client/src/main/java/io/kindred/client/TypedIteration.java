@@ -1,8 +1,10 @@
 package io.kindred.client;
 
+import java.util.ArrayDeque;
 import java.util.Iterator;
 import java.util.NoSuchElementException;
 import java.util.Optional;
+import java.util.Queue;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
@@ -12,8 +14,9 @@ import java.util.stream.StreamSupport;
  * A {@link Scan} or {@link Watch} whose items are decoded. It sends no request until you iterate
  * over it. Close it unless you read it to the end.
  *
- * <p>If a value can't be decoded or resolved, a scan's iterator throws an exception, after which
- * you can continue with the next item. A watch yields {@link TypedEvent.Unreadable} instead.
+ * <p>If some values can't be decoded or resolved, a scan's iterator returns the other items first.
+ * It then throws an exception for each of those values, and you can continue after each one. A
+ * watch yields {@link TypedEvent.Unreadable} instead.
  *
  * @param <T> the item type
  */
@@ -54,6 +57,10 @@ public final class TypedIteration<T> implements Iterable<T>, AutoCloseable {
   }
 
   private static final class Decoded<S, T> implements Iterator<T> {
+    /** Beyond this number of postponed exceptions, the oldest one is thrown. */
+    private static final int UNREADABLE_MAX = 1000;
+
+    private final Queue<KindredException> unreadable = new ArrayDeque<>();
     private final Iterator<S> source;
     private final Function<S, Optional<T>> decode;
     private Optional<T> next = Optional.empty();
@@ -65,8 +72,15 @@ public final class TypedIteration<T> implements Iterable<T>, AutoCloseable {
 
     @Override
     public boolean hasNext() {
-      while (next.isEmpty() && source.hasNext()) {
-        next = decode.apply(source.next());
+      while (next.isEmpty() && unreadable.size() < UNREADABLE_MAX && source.hasNext()) {
+        try {
+          next = decode.apply(source.next());
+        } catch (DecodeException | ConflictException e) {
+          unreadable.add(e);
+        }
+      }
+      if (next.isEmpty() && !unreadable.isEmpty()) {
+        throw unreadable.remove();
       }
       return next.isPresent();
     }

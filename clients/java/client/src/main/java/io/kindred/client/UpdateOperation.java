@@ -11,6 +11,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 
@@ -44,6 +45,7 @@ final class UpdateOperation {
   private final Optional<Resolver> resolver;
   private final Optional<CausalContext> seen;
   private final Context context = Context.current();
+  private final Executor callbacks = Blocking.callbacks();
   private final CompletableFuture<UpdateResult> result = new CompletableFuture<>();
 
   /** The in-flight read or write, which is canceled along with the update. */
@@ -51,7 +53,7 @@ final class UpdateOperation {
 
   private final Trace trace;
   private final long deadlineNanos;
-  private boolean createsWithDefaultTtl;
+  private boolean typed;
   private int begun;
   private int resolved;
   private int races;
@@ -82,9 +84,12 @@ final class UpdateOperation {
     this.seen = seen;
   }
 
-  /** Starts an update in which {@link Expiry.Keep} gives a new key the bucket's default TTL. */
-  CompletableFuture<UpdateResult> startWithDefaultTtl() {
-    createsWithDefaultTtl = true;
+  /**
+   * Starts an update in which {@link Expiry.Keep} gives a new key the bucket's default TTL, and
+   * that fails if it creates siblings without a resolver.
+   */
+  CompletableFuture<UpdateResult> startTyped() {
+    typed = true;
     return start();
   }
 
@@ -145,9 +150,7 @@ final class UpdateOperation {
     if (!(options.expiry().orElse(null) instanceof Expiry.Keep)) {
       return options.expiry();
     }
-    return createsWithDefaultTtl && state instanceof GetResult.Absent
-        ? Optional.empty()
-        : Optional.of(kept(state));
+    return typed && state instanceof GetResult.Absent ? Optional.empty() : Optional.of(kept(state));
   }
 
   /**
@@ -192,7 +195,7 @@ final class UpdateOperation {
     // Back off before merging, so that one of the racing updates can merge the siblings on behalf
     // of the others.
     if (!written.raced()
-        || resolver.isEmpty()
+        || (resolver.isEmpty() && !typed)
         || !pause(() -> resolveSiblings(written.context(), written.dot(), done))) {
       result.complete(done);
     }
@@ -223,7 +226,10 @@ final class UpdateOperation {
   private void resolve(Conflict conflict, Dot written) {
     Optional<Value> value;
     try {
-      value = resolver.orElseThrow().resolve(conflict.versions());
+      value =
+          resolver
+              .orElseThrow(() -> new IllegalStateException("there is no resolver"))
+              .resolve(conflict.versions());
     } catch (RuntimeException thrown) {
       fail(notResolved(thrown, conflict.versions(), conflict.context()));
       return;
@@ -338,7 +344,7 @@ final class UpdateOperation {
       if (result.isCancelled()) {
         future.cancel(true);
       }
-      future.whenComplete(
+      future.whenCompleteAsync(
           (value, error) -> {
             try {
               if (error == null) {
@@ -352,7 +358,8 @@ final class UpdateOperation {
               // This exception came from the resolver or the caller's function.
               fail(thrown);
             }
-          });
+          },
+          callbacks);
     } catch (Exception thrown) {
       fail(thrown);
     }

@@ -6,6 +6,7 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import io.grpc.Context;
 import io.grpc.Status;
 import io.grpc.inprocess.InProcessChannelBuilder;
 import io.kindred.v1.PutRequest;
@@ -14,9 +15,12 @@ import io.kindred.v1.TouchResponse;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 
 /** Tests conditional writes and locks against a scripted node. */
 @Timeout(60)
@@ -146,5 +150,70 @@ class LockTest {
     lock.lost().join();
     assertTrue(System.nanoTime() - began >= Duration.ofSeconds(1).toNanos());
     assertFalse(lock.isHeld());
+  }
+
+  /**
+   * The steps are a put whose response is lost, its retry, a touch, and the work under the lock.
+   */
+  @ParameterizedTest
+  @CsvSource({"1,false", "2,false", "3,false", "4,false", "1,true", "2,true", "3,true", "4,true"})
+  void aLockIsFreeAfterCancellationAtAnyStep(int step, boolean interrupts) {
+    Context.CancellableContext request = Context.current().withCancellation();
+    Runnable cancel = interrupts ? Thread.currentThread()::interrupt : () -> request.cancel(null);
+    AtomicInteger steps = new AtomicInteger();
+    BooleanSupplier cancels =
+        () -> {
+          boolean isDue = steps.incrementAndGet() == step;
+          if (isDue) {
+            cancel.run();
+          }
+          return isDue;
+        };
+    node.onPut =
+        (put, observer) -> {
+          if (cancels.getAsBoolean()) {
+            return;
+          }
+          if (node.puts.size() == 1) {
+            observer.onError(Status.UNAVAILABLE.asRuntimeException());
+            return;
+          }
+          boolean isOurs =
+              put.getOptions().getRequestId().equals(node.puts.get(0).getOptions().getRequestId());
+          PutResponse.Builder response = putResponse(isOurs, 7).toBuilder();
+          response.getReportBuilder().setReplayed(isOurs);
+          ScriptedNode.succeed(observer, response.build());
+        };
+    node.onTouch =
+        (touch, observer) -> {
+          if (!cancels.getAsBoolean()) {
+            ScriptedNode.succeed(observer, TouchResponse.newBuilder().setApplied(true).build());
+          }
+        };
+    Runnable work =
+        request.wrap(
+            () -> {
+              try (HeldLock lock = client.lock(KEY).withTtl(Duration.ofHours(1)).acquire()) {
+                assertTrue(lock.isHeld() && cancels.getAsBoolean());
+              }
+            });
+    if (step < 4) {
+      assertEquals(Status.Code.CANCELLED, assertThrows(KindredException.class, work::run).code());
+    } else {
+      work.run();
+    }
+    assertEquals(interrupts, Thread.interrupted());
+    while (node.deletes.isEmpty()) {
+      assertFalse(Thread.interrupted(), "the lock is still held");
+      Thread.yield();
+    }
+    assertEquals(ScriptedNode.bytes("revision 7"), node.deletes.get(0).getContext());
+  }
+
+  @Test
+  void aClosedClientSaysSo() {
+    client.close();
+    KindredException error = assertThrows(KindredException.class, client.lock(KEY)::acquire);
+    assertTrue(error.getMessage().contains("the client is closed"), error::getMessage);
   }
 }

@@ -51,6 +51,7 @@ final class Buckets {
     String prefix = Json.content(request, "prefix").toUtf8();
     JsonObject json = new JsonObject();
     switch (Json.text(request, "method")) {
+      case "order" -> json = Orders.run(client, key, request);
       case "get" -> json.add("value", value(bucket.get(key)));
       case "getMany" ->
           json.add("values", Json.array(bucket.getMany(keys(request)), Buckets::value));

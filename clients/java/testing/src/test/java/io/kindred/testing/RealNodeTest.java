@@ -5,8 +5,10 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.gson.annotations.SerializedName;
 import com.google.gson.reflect.TypeToken;
 import io.kindred.client.BucketSettings;
+import io.kindred.client.Condition;
 import io.kindred.client.ConflictException;
 import io.kindred.client.ConflictMode;
 import io.kindred.client.Consistency;
@@ -26,6 +28,7 @@ import io.kindred.client.TypedBucket;
 import io.kindred.client.TypedEvent;
 import io.kindred.client.TypedIteration;
 import io.kindred.client.TypedResolver;
+import io.kindred.client.Update;
 import io.kindred.client.Value;
 import io.kindred.client.ValueCodec;
 import io.kindred.client.Version;
@@ -36,6 +39,7 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Collections;
 import java.util.Iterator;
 import java.util.List;
@@ -321,5 +325,51 @@ class RealNodeTest {
         assertThrows(
             IllegalStateException.class, () -> KindredTestServer.start(executable.toString()));
     assertTrue(failed.getMessage().contains("out of memory"), failed::getMessage);
+  }
+
+  record Renamed(@SerializedName(value = "name", alternate = "login") String name) {}
+
+  @Test
+  void anUpdateKeepsUnknownFieldsButNotAlternateNames() {
+    Key key = Key.of("default", "renamed");
+    client.put(key, Value.of("{\"login\":\"ann\",\"age\":7}"));
+    TypedBucket<Renamed> users = client.bucket("default", Renamed.class);
+    users.update("renamed", old -> new Renamed("ben"));
+    assertEquals(
+        "{\"name\":\"ben\",\"age\":7}", ((GetResult.Found) client.get(key)).value().text());
+    Renamed truncated = new Renamed("😀".substring(1));
+    Exception error = assertThrows(IllegalArgumentException.class, () -> users.put("k", truncated));
+    assertTrue(error.getMessage().contains("$.name"), error::getMessage);
+  }
+
+  @Test
+  void blockingCallsRunTheirCallbacksOnTheCallersThread() {
+    List<Thread> threads = new ArrayList<>();
+    Key key = Key.of("default", "threads");
+    server.createSiblings(numbers, "threads", 1, 2);
+    numbers
+        .withResolver(all -> noteThread(threads, 3))
+        .update("threads", old -> noteThread(threads, 4));
+    client.session().update(key, old -> noteThread(threads, Update.keep()));
+    client.batchGet(List.of(key), ReadOptions.DEFAULT, item -> noteThread(threads, item));
+    assertEquals(Collections.nCopies(4, Thread.currentThread()), threads);
+  }
+
+  private static <T> T noteThread(List<Thread> threads, T result) {
+    threads.add(Thread.currentThread());
+    return result;
+  }
+
+  @Test
+  void errorsDescribeTheCall() {
+    Key key = Key.of("default", "unmerged");
+    Exception error = assertThrows(KindredException.class, client.lock(key)::acquire);
+    assertTrue(error.getMessage().startsWith("a lock requires"), error::getMessage);
+    error =
+        assertThrows(KindredException.class, () -> client.when(Condition.revision(-1)).delete(key));
+    assertTrue(error.getMessage().contains("revision"), error::getMessage);
+    Runnable race =
+        () -> numbers.update("unmerged", old -> client.put(key, Value.of("1")).versionsHeld() + 1);
+    assertTrue(assertThrows(ConflictException.class, race::run).applied());
   }
 }
