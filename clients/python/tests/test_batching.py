@@ -319,7 +319,9 @@ async def test_unsuitable_calls_stay_unary(node: BatchingNode, busy: Any) -> Non
     tokens = ["old"]
     client = await busy(token=lambda: tokens[-1])
     await put(client, "large", bytes(5_000))
-    await start_call(functools.partial(client.compare_and_set, revision=1, return_current=True), "locks", "a", b"")
+    await start_call(
+        functools.partial(client.compare_and_set, revision=1, return_current=True), "locks", "a", b""
+    )
     node.held = types_pb2.Version(value=types_pb2.Value(data=bytes(70_000)))
     for _ in range(2):
         assert isinstance(await start_call(client.get, "carts", "ann"), Found)

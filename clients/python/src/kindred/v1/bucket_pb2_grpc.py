@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import bucket_pb2 as kindred_dot_v1_dot_bucket__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/bucket_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/bucket_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class BucketServiceStub:
+class BucketServiceStub(object):
     """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
     """
 
@@ -47,7 +47,7 @@ class BucketServiceStub:
                 _registered_method=True)
 
 
-class BucketServiceServicer:
+class BucketServiceServicer(object):
     """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
     """
 
@@ -86,7 +86,7 @@ def add_BucketServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class BucketService:
+class BucketService(object):
     """Returns the cluster's buckets and their settings. To create, change or delete a bucket, use `ClusterService`.
     """
 

@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import cluster_pb2 as kindred_dot_v1_dot_cluster__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/cluster_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/cluster_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class ClusterServiceStub:
+class ClusterServiceStub(object):
     """Adds, removes and replaces nodes, and manages buckets, while the cluster serves requests. To change the membership,
     first plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred
     bucket` commands call these methods.
@@ -93,7 +93,7 @@ class ClusterServiceStub:
                 _registered_method=True)
 
 
-class ClusterServiceServicer:
+class ClusterServiceServicer(object):
     """Adds, removes and replaces nodes, and manages buckets, while the cluster serves requests. To change the membership,
     first plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred
     bucket` commands call these methods.
@@ -242,7 +242,7 @@ def add_ClusterServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class ClusterService:
+class ClusterService(object):
     """Adds, removes and replaces nodes, and manages buckets, while the cluster serves requests. To change the membership,
     first plan the change to see what data it would move, and then apply the plan. The `kindred cluster` and `kindred
     bucket` commands call these methods.

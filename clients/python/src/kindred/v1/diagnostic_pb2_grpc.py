@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import diagnostic_pb2 as kindred_dot_v1_dot_diagnostic__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/diagnostic_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/diagnostic_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class DiagnosticServiceStub:
+class DiagnosticServiceStub(object):
     """Reports the contents of replicas and the health of a node. These methods never change or repair data.
     """
 
@@ -62,7 +62,7 @@ class DiagnosticServiceStub:
                 _registered_method=True)
 
 
-class DiagnosticServiceServicer:
+class DiagnosticServiceServicer(object):
     """Reports the contents of replicas and the health of a node. These methods never change or repair data.
     """
 
@@ -138,7 +138,7 @@ def add_DiagnosticServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class DiagnosticService:
+class DiagnosticService(object):
     """Reports the contents of replicas and the health of a node. These methods never change or repair data.
     """
 

@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import kv_pb2 as kindred_dot_v1_dot_kv__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/kv_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/kv_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class KeyValueServiceStub:
+class KeyValueServiceStub(object):
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
     A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
@@ -91,7 +91,7 @@ class KeyValueServiceStub:
                 _registered_method=True)
 
 
-class KeyValueServiceServicer:
+class KeyValueServiceServicer(object):
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
     A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's
@@ -238,7 +238,7 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class KeyValueService:
+class KeyValueService(object):
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
 
     A failed call carries an `ErrorDetail` in the `grpc-status-details-bin` trailer. If a deadline exceeds the server's

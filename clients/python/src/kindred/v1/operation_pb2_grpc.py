@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import operation_pb2 as kindred_dot_v1_dot_operation__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/operation_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/operation_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class OperationServiceStub:
+class OperationServiceStub(object):
     """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
     operations, which is lost when the node stops.
     """
@@ -73,7 +73,7 @@ class OperationServiceStub:
                 _registered_method=True)
 
 
-class OperationServiceServicer:
+class OperationServiceServicer(object):
     """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
     operations, which is lost when the node stops.
     """
@@ -183,7 +183,7 @@ def add_OperationServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class OperationService:
+class OperationService(object):
     """Starts, monitors and cancels long-running operations on the responding node. A node keeps a history of its last 100
     operations, which is lost when the node stops.
     """

@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import topology_pb2 as kindred_dot_v1_dot_topology__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/topology_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/topology_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class TopologyServiceStub:
+class TopologyServiceStub(object):
     """Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
     """
 
@@ -57,7 +57,7 @@ class TopologyServiceStub:
                 _registered_method=True)
 
 
-class TopologyServiceServicer:
+class TopologyServiceServicer(object):
     """Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
     """
 
@@ -123,7 +123,7 @@ def add_TopologyServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class TopologyService:
+class TopologyService(object):
     """Reports the nodes of the cluster and the placement of keys, as the responding node sees them.
     """
 

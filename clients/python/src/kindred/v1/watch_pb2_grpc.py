@@ -5,7 +5,7 @@ import warnings
 
 from kindred.v1 import watch_pb2 as kindred_dot_v1_dot_watch__pb2
 
-GRPC_GENERATED_VERSION = '1.85.1'
+GRPC_GENERATED_VERSION = '1.71.0'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
@@ -18,14 +18,14 @@ except ImportError:
 if _version_not_supported:
     raise RuntimeError(
         f'The grpc package installed is at version {GRPC_VERSION},'
-        + ' but the generated code in kindred/v1/watch_pb2_grpc.py depends on'
+        + f' but the generated code in kindred/v1/watch_pb2_grpc.py depends on'
         + f' grpcio>={GRPC_GENERATED_VERSION}.'
         + f' Please upgrade your grpc module to grpcio>={GRPC_GENERATED_VERSION}'
         + f' or downgrade your generated code using grpcio-tools<={GRPC_VERSION}.'
     )
 
 
-class WatchServiceStub:
+class WatchServiceStub(object):
     """Streams changes to keys.
     """
 
@@ -42,7 +42,7 @@ class WatchServiceStub:
                 _registered_method=True)
 
 
-class WatchServiceServicer:
+class WatchServiceServicer(object):
     """Streams changes to keys.
     """
 
@@ -71,7 +71,7 @@ def add_WatchServiceServicer_to_server(servicer, server):
 
 
  # This class is part of an EXPERIMENTAL API.
-class WatchService:
+class WatchService(object):
     """Streams changes to keys.
     """
 
