@@ -3,6 +3,7 @@
  * while gRPC reconnects them.
  */
 
+import { EndpointPicker } from './failover.ts';
 import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
@@ -161,7 +162,7 @@ export class Endpoints {
   #regions: Regions | undefined;
   /** All endpoints by address, including those discovered by direct routing. Round-robin skips the discovered endpoints. */
   readonly #byAddress = new Map<string, Endpoint>();
-  #cursor = 0;
+  readonly #picker = new EndpointPicker<Endpoint>('round-robin');
   #changed = deferred();
   #problems: Promise<readonly ConnectionProblem[]> | undefined;
   readonly #closing = new AbortController();
@@ -253,17 +254,8 @@ export class Endpoints {
    * if no endpoint is connected.
    */
   next(last?: Endpoint): Endpoint | undefined {
-    let again: Endpoint | undefined;
-    for (let passed = 0; passed < this.#rotation.length; passed++) {
-      const endpoint = this.#rotation[this.#cursor++ % this.#rotation.length] as Endpoint;
-      if (endpoint.isConnected) {
-        if (endpoint !== last) return endpoint;
-        again = endpoint;
-      } else {
-        endpoint.connect();
-      }
-    }
-    return again ?? [...this.#byAddress.values()].find((one) => one.isConnected && this.isInRegion(one));
+    const listed = this.#picker.next(this.#rotation, checkConnected, last);
+    return listed ?? [...this.#byAddress.values()].find((one) => one.isConnected && this.isInRegion(one));
   }
 
   /** Returns the configured endpoint at a round-robin position, if it is connected. */
@@ -332,4 +324,11 @@ export class Endpoints {
     this.#changed.resolve();
     this.#changed = deferred();
   }
+}
+
+/** Reports whether the endpoint is connected, and starts connecting if it isn't. */
+function checkConnected(endpoint: Endpoint): boolean {
+  if (endpoint.isConnected) return true;
+  endpoint.connect();
+  return false;
 }
