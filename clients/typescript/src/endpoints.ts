@@ -3,13 +3,13 @@
  * while gRPC reconnects them.
  */
 
-import { EndpointPicker } from './failover.ts';
 import { isIP } from 'node:net';
 import { checkServerIdentity } from 'node:tls';
 import { ChannelCredentials, connectivityState } from '@grpc/grpc-js';
 import { type Channel, ClientError, createChannel, createClientFactory } from 'nice-grpc';
 import { Batcher } from './batcher.ts';
 import { type ConnectionProblem, connectionProblem } from './connection-problem.ts';
+import { EndpointPicker } from './failover.ts';
 import { type BucketServiceClient, BucketServiceDefinition } from './gen/kindred/v1/bucket.ts';
 import { type KeyValueServiceClient, KeyValueServiceDefinition } from './gen/kindred/v1/kv.ts';
 import { type OperationServiceClient, OperationServiceDefinition } from './gen/kindred/v1/operation.ts';
