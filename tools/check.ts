@@ -31,8 +31,7 @@ const steps: readonly Step[] = [
   { name: 'proto format', run: command('buf', 'format', '--diff', '--exit-code') },
   { name: 'proto compatibility', run: checkProtoCompatibility },
   { name: 'generated code', run: checkGeneratedCode },
-  { name: 'types', run: command('tsc', '-p', '.') },
-  { name: 'type annotations', run: checkAnnotations },
+  { name: 'types', run: checkTypes },
   { name: 'types of core', run: command('tsc', '-p', 'src/core') },
   { name: 'types of client', run: command('tsc', '-p', 'clients/typescript') },
   { name: 'types of console', run: command('tsc', '-p', 'console', '--isolatedDeclarations') },
@@ -57,10 +56,10 @@ function command(program: string, ...args: readonly string[]): () => Promise<Out
   return () => runTool(program, args, 300_000);
 }
 
-/** Exports need explicit types, except in the files that declare settings, metrics and HTTP schemas, whose types are derived. */
-async function checkAnnotations(): Promise<Outcome> {
+/** Exports also need explicit types, except in the files that declare settings, metrics and HTTP schemas, whose types are derived. */
+async function checkTypes(): Promise<Outcome> {
   const exempt =
-    /^src\/(config\/settings|observe\/([a-z]+-)?metrics|http-api\/keys\/(parameters|key-json|crdt-changes|watch-keys))\.ts\(/;
+    /^src\/(config\/settings|observe\/([a-z]+-)?metrics|http-api\/keys\/(parameters|conditions|key-json|crdt-changes|watch-keys))\.ts\(\S+ error TS9\d{3}:/;
   const args = ['-p', '.', '--isolatedDeclarations', '--pretty', 'false'];
   const { exitCode, output } = await runCommand('tsc', args, { timeoutMs: 300_000 });
   const errors = output.split('\n').filter((line) => /^\S/.test(line));

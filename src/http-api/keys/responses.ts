@@ -131,7 +131,7 @@ const headerDescriptions = {
   'Retry-After': 'How many seconds to wait before retrying.',
 } as const;
 
-export const binarySchema = z.string().openapi({ format: 'binary' });
+export const binarySchema: z.ZodString = z.string().openapi({ format: 'binary' });
 
 /** Describes a response. `content` maps each media type to its schema. */
 export function described(
