@@ -98,7 +98,7 @@ export class BackgroundWork implements BackgroundService {
     return this.#throttles[kind];
   }
 
-  /** From 0 (idle) to 1. */
+  /** The node's load, from 0 (idle) to 1. */
   get load(): number {
     return this.#governor.load;
   }

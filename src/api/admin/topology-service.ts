@@ -123,7 +123,8 @@ export function topologyService(
       },
       async getPlacement({ bucket: name, allRegions }) {
         const bucket = namedBucket(name, buckets, 'bucket');
-        // A client that routes to a replica in another region would change which replicas the local levels refer to.
+        // By default, list only this region's replicas. If a client routed a request to another region, local
+        // consistency levels would apply to that region instead.
         const isWhole = allRegions === true || bucket.conflictPolicy === 'linearizable';
         const region = isWhole ? undefined : dependencies.region?.();
         return placementMessage(dependencies, placementFor(stableClassOf(bucket)), region);

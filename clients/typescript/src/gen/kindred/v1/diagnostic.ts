@@ -108,8 +108,8 @@ export interface GetNodeStatusResponse_GaugesEntry {
 /** A request for the health of the members. */
 export interface GetClusterHealthRequest {
   /**
-   * The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
-   * 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
+   * The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+   * An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
    */
   nodeIds: string[];
   /** Whether to include `MemberHealth.history`. Default: false. */

@@ -186,8 +186,8 @@ export interface RegionStatus {
   /** The region of the node. */
   region: string;
   /**
-   * One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
-   * covers all writes at quorum levels. The list is empty if the node stores no keys.
+   * One entry for each region that stores any of the node's keys, including the node's own region, sorted by region.
+   * The largest lag covers all writes at quorum levels. The list is empty if the node stores no keys.
    */
   lags: RegionLag[];
   /** Whether the node is ready for requests, as its readiness check reports. */
@@ -199,9 +199,10 @@ export interface RegionLag {
   /** The source region. */
   fromRegion: string;
   /**
-   * For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
-   * this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
-   * yet, for example after a restart. Treat an unset value as infinite.
+   * The upper bound on the lag. If a majority of a key's replicas in the source region had a write this long ago, the
+   * node has that write too. This applies to every key that the node stores. The value keeps growing while the regions
+   * are disconnected. It is unset if no bound has been proven yet, for example after a restart. Treat an unset value as
+   * infinite.
    */
   lag: Duration | undefined;
 }
@@ -252,14 +253,14 @@ export interface ReplicaPlace {
 /** A request for the placement table of one bucket. */
 export interface GetPlacementRequest {
   /**
-   * The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
-   * bucket.
+   * The name of the bucket. In a cluster without regions, buckets with the same replication factor have the same table.
+   * Default: the `default` bucket.
    */
   bucket: string;
   /**
-   * Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
-   * region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
-   * bucket always covers all regions. Default: false.
+   * Whether to list the replicas in all regions. If false, the table lists only the replicas in the responding node's
+   * region. Requests that you route with the table then stay in that region, so local consistency levels keep their
+   * meaning. The table of a linearizable bucket always covers all regions. Default: false.
    */
   allRegions?: boolean | undefined;
 }
