@@ -40,7 +40,10 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/toolchains
-      - run: .ci/release
+      # The tests of a full disk mount a file system, and the release run fails if it has to skip them.
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

@@ -8,7 +8,7 @@ import type { Step } from './steps.ts';
 import type { StepResult, TestFile } from './summary.ts';
 
 /** This limit only catches hangs. */
-const minutesMax = 40;
+const minutesMax = 60;
 
 export function logOf(step: Pick<Step, 'name'>, folder: string): string {
   return join(folder, `${step.name}.log`);

@@ -15,7 +15,7 @@ export interface Step {
   /** The arguments of `.ci/install` that must run first. */
   readonly needs?: readonly string[];
   /** The gate runs the step either always, or if a file has changed whose path starts with one of these prefixes. */
-  readonly gate?: 'always' | readonly string[];
+  readonly gate?: 'always' | readonly string[] | undefined;
 }
 
 /** The static checks and the quick tests already cover the TypeScript client. */
@@ -88,8 +88,8 @@ export const testGroups: readonly TestGroup[] = [
     ),
     gate: ['docs/operating/'],
   },
-  { name: 'console', paths: ['test/console/'], gate: ['console/', 'test/console/'] },
-  { name: 'deploy', paths: ['test/deploy/'], gate: ['deploy/', 'test/deploy/'] },
+  { name: 'console', paths: ['test/console/'], gate: ['console/'] },
+  { name: 'deploy', paths: ['test/deploy/'], gate: ['deploy/'] },
   ...clients.map((client) => ({
     name: `conformance-${client}`,
     paths: conformance,
@@ -110,7 +110,7 @@ export const testGroups: readonly TestGroup[] = [
     paths: ['clients/conformance/recipes.test.ts', ...integration('http-clients')],
     gate: ['clients/recipes/'],
   },
-  { name: 'engines', paths: ['test/acceptance/'], gate: ['src/storage/', 'test/acceptance/'] },
+  { name: 'engines', paths: ['test/acceptance/'], gate: ['src/storage/'] },
   { name: 'tls-migration', paths: integration('securing'), gate: ['src/tls/'] },
   {
     name: 'export',
@@ -153,7 +153,9 @@ function testStep({ paths, pattern, needs = [], ...step }: TestGroup): Step {
     ...(pattern === undefined ? [] : [`--testNamePattern=${pattern}`]),
   ];
   const command = npm('test:slow', ...filters, '--maxWorkers=1');
-  return { phase: 'clusters', ...step, command, isVitest: true, needs: [...packages, ...needs] };
+  // A change to a test selects its own step.
+  const gate = typeof step.gate === 'object' ? [...step.gate, ...paths] : step.gate;
+  return { phase: 'clusters', ...step, gate, command, isVitest: true, needs: [...packages, ...needs] };
 }
 
 /** These steps use virtual time. The release run lets them have the CPU time that the clusters spend waiting. */
@@ -170,7 +172,7 @@ export const steps: readonly Step[] = [
   ...clients.map(
     (client): Step => ({
       name: `released-programs-${client}`,
-      phase: 'clients',
+      phase: 'quick',
       command: ['node_modules/.bin/node', 'tools/released-programs.ts', client],
       needs: [client],
       gate: inputsOf(client),
