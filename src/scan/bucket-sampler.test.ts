@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
 import type { ClusterLayout } from '../config/cluster-layout.ts';
@@ -8,12 +9,16 @@ import { BucketSampler } from './bucket-sampler.ts';
 const entry: StoredEntry = [new Uint8Array(10), { kind: 'found', record: new Uint8Array(90) }];
 
 /** The node stores all 64 partitions, and is the first replica of 32. Each block has 16 records. */
-function samplerOf(blocksIn: (index: number) => number, monotonicMs = () => 0): BucketSampler {
+function samplerOf(
+  blocksIn: (index: number) => number,
+  monotonicMs = () => 0,
+  buckets = ['carts'],
+): BucketSampler {
   const placement = {
     ownedPartitions: () => [...Array(64).keys()],
     homes: (partition: number) => (partition < 32 ? ['n1', 'n2'] : ['n2', 'n1']),
   };
-  const classes = new Map([['carts', 2]]);
+  const classes = new Map(buckets.map((bucket) => [bucket, 2]));
   const layout = { self: { id: 'n1' }, partitions: 64, classes, placementFor: () => placement };
   return new BucketSampler({
     env: { clock: { monotonicMs, wallMicros: () => 0 }, timers: new FakeEnv().timers },
@@ -47,4 +52,19 @@ test('reuses its samples for ten seconds', async () => {
   await expect.poll(() => sampler.read().isCounting).toBe(false);
   nowMs = 10_000;
   expect(sampler.read()).toEqual({ isCounting: true, samples: [] });
+});
+
+test.for([
+  ['continues while it is being asked', true, ['carts', 'orders']],
+  ['skips the remaining buckets once nobody asks', false, ['carts']],
+] as const)('%s', async ([, isAsked, expected]) => {
+  let nowMs = 0;
+  const sampler = samplerOf(Math.sign, () => nowMs, ['carts', 'orders']);
+  const { samples } = sampler.read();
+  nowMs = 90_000;
+  if (isAsked) sampler.read();
+  await setImmediate();
+  expect(samples.map(({ bucket }) => bucket)).toEqual(expected);
+  // An incomplete count is never reused.
+  expect(sampler.read().isCounting).toBe(!isAsked);
 });

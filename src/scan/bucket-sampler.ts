@@ -28,6 +28,8 @@ interface BucketSamplerDependencies {
 }
 
 const reuseMs = 10_000;
+/** A count ends if nobody has asked for it for this long. A hidden browser tab may poll only once a minute. */
+const abandonedMs = 75_000;
 /** Each record costs at least this many bytes, so that the two limits below also bound the number of records. */
 const recordCostMin = 1024;
 /** A sample ends with the partition in which it reaches this cost, provided that it has `filledPartitionsMin`. */
@@ -44,6 +46,7 @@ export class BucketSampler implements BackgroundService {
   readonly #tasks: TaskGroup;
   #usage: BucketUsage = { isCounting: false, samples: [] };
   #staleAtMs = Number.NEGATIVE_INFINITY;
+  #askedAtMs = 0;
 
   constructor(dependencies: BucketSamplerDependencies) {
     this.#deps = dependencies;
@@ -56,7 +59,8 @@ export class BucketSampler implements BackgroundService {
 
   /** Returns the samples that have been taken so far. Starts over if they are stale. */
   read(): BucketUsage {
-    if (!this.#usage.isCounting && this.#deps.env.clock.monotonicMs() >= this.#staleAtMs)
+    this.#askedAtMs = this.#deps.env.clock.monotonicMs();
+    if (!this.#usage.isCounting && this.#askedAtMs >= this.#staleAtMs)
       void this.#tasks.run((signal) => this.#sampleAll(signal));
     return this.#usage;
   }
@@ -65,8 +69,11 @@ export class BucketSampler implements BackgroundService {
     const { env, layout, throttle, isSyncing } = this.#deps;
     const samples: BucketSample[] = [];
     this.#usage = { isCounting: true, samples };
+    let isAbandoned = false;
     try {
       for (const bucket of [...layout.classes.keys()]) {
+        isAbandoned = env.clock.monotonicMs() - this.#askedAtMs > abandonedMs;
+        if (isAbandoned) break;
         const ownerClass = layout.classes.get(bucket);
         if (signal.aborted || ownerClass === undefined || isSyncing(ownerClass)) continue;
         const placement = layout.placementFor(ownerClass);
@@ -79,7 +86,7 @@ export class BucketSampler implements BackgroundService {
       }
     } finally {
       this.#usage = { isCounting: false, samples };
-      this.#staleAtMs = env.clock.monotonicMs() + reuseMs;
+      if (!isAbandoned) this.#staleAtMs = env.clock.monotonicMs() + reuseMs;
     }
   }
 
