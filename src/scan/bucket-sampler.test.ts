@@ -56,7 +56,7 @@ test('reuses its samples for ten seconds', async () => {
 
 test.for([
   ['continues while it is being asked', true, ['carts', 'orders']],
-  ['skips the remaining buckets once nobody asks', false, ['carts']],
+  ['skips the remaining buckets once no client asks', false, ['carts']],
 ] as const)('%s', async ([, isAsked, expected]) => {
   let nowMs = 0;
   const sampler = samplerOf(Math.sign, () => nowMs, ['carts', 'orders']);

@@ -28,7 +28,7 @@ interface BucketSamplerDependencies {
 }
 
 const reuseMs = 10_000;
-/** A count ends if nobody has asked for it for this long. A hidden browser tab may poll only once a minute. */
+/** A count ends if no client has asked for it for this long. A hidden browser tab may poll only once a minute. */
 const abandonedMs = 75_000;
 /** Each record costs at least this many bytes, so that the two limits below also bound the number of records. */
 const recordCostMin = 1024;
