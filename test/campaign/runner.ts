@@ -98,7 +98,12 @@ export function named<Item extends { readonly name: string }>(
   throw new Error(`unknown ${what} ${name}; choose from ${items.map((known) => known.name).join(', ')}`);
 }
 
-export function whole(flag: string, text: string, least: number, most = Number.MAX_SAFE_INTEGER): number {
+export function whole(
+  flag: string,
+  text: string,
+  least: number,
+  most: number = Number.MAX_SAFE_INTEGER,
+): number {
   const value = Number(text);
   if (text.trim() === '' || !Number.isSafeInteger(value) || value < least || value > most) {
     throw new Error(`${flag} ${text}: must be a whole number from ${least} to ${most}`);
