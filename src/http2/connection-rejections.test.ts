@@ -16,6 +16,7 @@ import {
   headerBlock,
 } from '../../test/support/grpc/raw-http2.ts';
 import { RawHttp2Client, uint32 } from '../../test/support/grpc/raw-http2-client.ts';
+import { systemEnv } from '../env/system-env.ts';
 import { errorCodes } from './frame.ts';
 
 const server = new ConnectionServer();
@@ -23,6 +24,12 @@ const server = new ConnectionServer();
 afterEach(() => server.stop());
 
 // ---- floods ------------------------------------------------------------------------------------
+
+/** The allowance doesn't refill, however long the machine takes to process a flood. */
+function frozenClockEnv() {
+  const env = systemEnv();
+  return { ...env, clock: { ...env.clock, monotonicMs: () => 0 } };
+}
 
 function many(count: number, type: number, flags: number, streamId: number, payload: Uint8Array): Buffer {
   const head = Buffer.alloc(9);
@@ -41,7 +48,7 @@ test.each([
   ['PRIORITY', many(30_000, frameTypes.priority, 0, 1, Buffer.from([0, 0, 0, 3, 0]))],
   ['RST_STREAM', many(30_000, frameTypes.reset, 0, 1, uint32(errorCodes.cancel))],
 ])('a flood of %s ends the connection', async (_, flood) => {
-  await server.start();
+  await server.start({}, frozenClockEnv());
   const client = new RawHttp2Client(server.port);
   open(client, 1, '/a', endHeaders);
   client.socket.write(flood);
@@ -54,7 +61,7 @@ test.each([
   ['reset', frameTypes.reset, uint32(errorCodes.cancel)],
   ['reset by a stream error', frameTypes.windowUpdate, uint32(0)],
 ] as const)('a flood of streams that are opened and %s closes the connection', async (_, type, payload) => {
-  await server.start();
+  await server.start({}, frozenClockEnv());
   const client = new RawHttp2Client(server.port);
   const calls: Buffer[] = [];
   for (let id = 1; id < 20_000; id += 2) {
@@ -63,8 +70,7 @@ test.each([
   }
   client.socket.write(Buffer.concat(calls));
   await expect.poll(() => client.goawayCodes).toEqual([errorCodes.enhanceYourCalm]);
-  // Allow for the tokens that refill while a slow machine processes the flood.
-  expect(server.served.length).toBeLessThan(9_000);
+  expect(server.served.length).toBeLessThan(5_010);
 });
 
 test('an endless header block closes the connection', async () => {
