@@ -12,7 +12,10 @@ const addedBy = (files: readonly string[] | undefined) =>
 test.each([
   ['src/main.ts', []],
   ['deploy/helm/kindred/values.yaml', ['deploy']],
-  ['clients/go/lock.go', ['released-programs-go', 'test-go', 'conformance-go', 'conformance-shared']],
+  [
+    'clients/go/lock.go',
+    ['released-programs-go', 'test-go', 'conformance-go', 'conformance-shared', 'json-contract'],
+  ],
 ])('a change to %s adds %j to the gate', (file, added) => {
   expect(addedBy([file]).sort()).toEqual(added.sort());
 });

@@ -104,6 +104,12 @@ export const testGroups: readonly TestGroup[] = [
     needs: [...otherClients, 'ghz'],
     gate: otherClients.flatMap(inputsOf),
   },
+  {
+    name: 'json-contract',
+    paths: ['clients/conformance/json-values.test.ts'],
+    needs: otherClients,
+    gate: clients.flatMap(inputsOf),
+  },
   { name: 'test-typescript', paths: ['clients/typescript/'], gate: inputsOf('typescript') },
   {
     name: 'recipes',
@@ -207,6 +213,14 @@ export const steps: readonly Step[] = [
     phase: 'clusters',
     command: npm('conformance', '--mutate', 'all', '--client', 'typescript'),
   },
+  ...clients.map(
+    (client): Step => ({
+      name: `oldest-dependencies-${client}`,
+      phase: 'clusters',
+      command: [`clients/${client}/run/oldest`],
+      needs: [client],
+    }),
+  ),
   ...simulations.map((step): Step => ({ ...step, phase: 'clusters', isBackground: true })),
   // The benchmark compares the cost of each call, relative to a no-op, with bench/ratios.json.
   { name: 'benchmark', phase: 'benchmark', command: npm('bench', '--quick', '--check') },
