@@ -5,9 +5,7 @@ import { Agent } from 'node:https';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { newToken } from '../../src/cli/new-token.ts';
-import { parseConfig } from '../../src/config/parse-config.ts';
-import { Node } from '../../src/node/node.ts';
-import { freePorts } from '../../tools/free-ports.ts';
+import { freeAddress, startLocalNode } from '../support/clusters/local-nodes.ts';
 import { call, RawConnection, type SendOptions, send } from '../support/http/http-client.ts';
 import { TestAuthority, TestCredentials } from '../support/tls/test-authority.ts';
 
@@ -31,17 +29,14 @@ beforeAll(async () => {
 afterAll(() => credentials.remove());
 
 async function start(tls: object, settings: object = {}): Promise<number> {
-  const [client_port, peer_port, http_port] = await freePorts(3);
-  const file = {
+  const { node, stop } = await startLocalNode({
     cluster: { id: 'test', partitions: 64 },
-    members: [{ id: 'n1', host: '127.0.0.1', client_port, peer_port, http_port }],
-    storage: { engine: 'memory' },
+    members: [{ id: 'n1', ...(await freeAddress()) }],
     http: { api: true, console: true },
     tls: { ...credentials.files, ...tls },
     ...settings,
-  };
-  const node = await Node.start(parseConfig({ file: { name: 'test', text: JSON.stringify(file) } }).config);
-  onTestFinished(() => node.stop({ deadlineMs: 0 }));
+  });
+  onTestFinished(stop);
   return node.addresses.http;
 }
 

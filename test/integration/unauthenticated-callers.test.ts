@@ -6,12 +6,11 @@ import { type ClientHttp2Session, type ClientHttp2Stream, connect, constants } f
 import { Agent as SecureAgent } from 'node:https';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
 import { newToken } from '../../src/cli/new-token.ts';
-import { parseConfig } from '../../src/config/parse-config.ts';
 import { crc32 } from '../../src/env/crc32.ts';
 import { WaitRequest } from '../../src/gen/kindred/peer/v1/peer.ts';
 import { frameMessage } from '../../src/http2/grpc-framing.ts';
-import { Node } from '../../src/node/node.ts';
-import { freePorts } from '../../tools/free-ports.ts';
+import type { Node } from '../../src/node/node.ts';
+import { freeAddress, startLocalNode } from '../support/clusters/local-nodes.ts';
 import { withLateTimers } from '../support/fakes/late-timers.ts';
 import { getRequest } from '../support/grpc/raw-call.ts';
 import { call, RawConnection, send } from '../support/http/http-client.ts';
@@ -59,6 +58,7 @@ describe.for([
 ])('HTTP/2: $http2, TLS: $isSecure', ({ http2, isSecure }) => {
   const { env, late } = withLateTimers();
   let node: Node;
+  let stop: () => Promise<void>;
   let peerPort: number;
   let trust = {};
   let asPeer = {};
@@ -72,20 +72,18 @@ describe.for([
       trust = { ca: authority.certificate };
       asPeer = { cert, key };
     }
-    const [client_port, peer_port, http_port] = await freePorts(3);
-    peerPort = peer_port as number;
+    const address = await freeAddress();
+    peerPort = address['peer_port'] as number;
     const file = {
       cluster: { id: 'test', partitions: 64 },
-      members: [{ id: 'n1', host: '127.0.0.1', client_port, peer_port, http_port }],
-      storage: { engine: 'memory' },
+      members: [{ id: 'n1', ...address }],
       listen: { http2 },
       http: { api: true, connections_max: 4 },
       timeouts: { request_ms: 60_000, request_ms_max: 60_000 },
       limits: { connections_max: connectionsMax, bytes_in_flight_max: 8 * 2 ** 20, queue_ms_max: 60_000 },
       ...(isSecure && { tls: credentials.files }),
     };
-    const { config } = parseConfig({ file: { name: 'test', text: JSON.stringify(file) } });
-    node = await Node.start(config, { env, descriptorsMax: 1024 });
+    ({ node, stop } = await startLocalNode(file, { env, descriptorsMax: 1024 }));
     const hash = Buffer.from(token.hash).toString('base64');
     const changes = [
       { identity: { name: 'alice', roles: ['admin'] } },
@@ -101,7 +99,7 @@ describe.for([
     expect(reply.status, reply.text).toBe(200);
     return () => credentials.remove();
   });
-  afterAll(() => node.stop({ deadlineMs: 0 }));
+  afterAll(() => stop());
 
   function open(port: number = node.addresses.client, options: object = {}): ClientHttp2Session {
     const session = connect(`${isSecure ? 'https' : 'http'}://127.0.0.1:${port}`, { ...trust, ...options });

@@ -5,6 +5,7 @@ import type { Env } from '../../../src/env/env.ts';
 import { systemEnv } from '../../../src/env/system-env.ts';
 import { joinCluster } from '../../../src/node/join-cluster.ts';
 import { Node } from '../../../src/node/node.ts';
+import type { NodeOverrides } from '../../../src/node/node-overrides.ts';
 import { silentLogger } from '../../../src/observe/log.ts';
 import {
   EngineError,
@@ -103,7 +104,7 @@ export async function startLocalNodes(
   }
   const nodes: LocalNode[] = [];
   const start = async (file: Settings): Promise<LocalNode> => {
-    const node = await startLocalNode({ ...file, ...settings }, env);
+    const node = await startLocalNode({ ...file, ...settings }, { env });
     nodes.push(node);
     return node;
   };
@@ -127,7 +128,10 @@ export async function startLocalNodes(
 }
 
 /** Starts one node. If `settings` lists seeds, the node first waits to be added to their cluster. */
-export async function startLocalNode(settings: Settings, env: Env = systemEnv()): Promise<LocalNode> {
+export async function startLocalNode(
+  settings: Settings,
+  { env = systemEnv(), ...overrides }: Pick<NodeOverrides, 'env' | 'descriptorsMax'> = {},
+): Promise<LocalNode> {
   const defaults = { cluster: { id: 'local', partitions: 64 }, storage: { engine: 'memory' } };
   const text = JSON.stringify(withTolerantSettings({ ...defaults, ...settings }));
   const { config: parsed } = parseConfig({ file: { name: 'test', text } });
@@ -138,7 +142,7 @@ export async function startLocalNode(settings: Settings, env: Env = systemEnv())
       : { config: parsed };
   const engine = new BreakableEngine();
   const inMemory = config.storage.engine === 'memory' && { openEngine: async () => engine };
-  const node = await Node.start(config, { env, log, ...joined, ...inMemory });
+  const node = await Node.start(config, { env, log, ...joined, ...inMemory, ...overrides });
   const address = `127.0.0.1:${node.addresses.client}`;
   const httpOrigin = `http://127.0.0.1:${node.addresses.http}`;
   const clients = clientsOf(address);
