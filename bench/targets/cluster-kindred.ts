@@ -1,6 +1,6 @@
 /** Kindred nodes on loopback, each in its own zone. They use the default configuration, which fsyncs before acknowledging. */
 
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parse } from 'yaml';
@@ -10,7 +10,7 @@ import { type Cluster, stopCluster } from './cluster.ts';
 import { cpuMicrosOf, memoryOf, type Server } from './server-process.ts';
 
 export interface KindredOptions {
-  /** The directory for configuration and data. */
+  /** The directory for configuration, data and logs. */
   readonly directory: string;
   readonly engine: EngineKind;
   /** Writes a CPU profile of the first node into this directory when it stops. */
@@ -68,7 +68,10 @@ export async function startKindred(options: KindredOptions): Promise<Cluster> {
     of: (id) => ({ environment, ports: ports?.get(id), nodeFlags: profilingFlags(id, options) }),
   });
   const cluster = { endpoints: nodes.map(({ address }) => address), processes: nodes.map(serverOf) };
-  for (const node of nodes) node.start();
+  for (const node of nodes) {
+    node.start();
+    void node.exited.then(() => writeFileSync(join(directory, `${node.id}.log`), node.log));
+  }
   try {
     await Promise.all(nodes.map((node) => node.ready(options.readyMsMax ?? usualReadyMsMax)));
   } catch (error) {
