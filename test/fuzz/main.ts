@@ -8,7 +8,7 @@
 
 import { parseArgs } from 'node:util';
 import { RealCluster } from '../support/clusters/real-cluster.ts';
-import { runFuzz } from './wire-fuzz.ts';
+import { fuzzSettings, runFuzz } from './wire-fuzz.ts';
 
 const { values } = parseArgs({
   options: {
@@ -26,7 +26,7 @@ const [cases, seed, from, concurrency] = [values.cases, values.seed, values.from
   },
 ) as [number, number, number, number];
 
-await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory' });
+await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory', settings: fuzzSettings });
 const node = cluster.nodes[0] as (typeof cluster.nodes)[number];
 const startedMs = performance.now();
 const result = await runFuzz(

@@ -46,6 +46,8 @@ export interface FuzzResult {
 }
 
 const responseWithinMs = 15_000;
+/** The node's deadlines must be shorter than `responseWithinMs`, or a call that waits for its deadline would count as a hang. */
+export const fuzzSettings: readonly string[] = ['timeouts.request_ms=5000', 'timeouts.request_ms_max=10000'];
 /** Watch streams never end on their own, so they are canceled after this time. */
 const watchMs = 50;
 const sessionCount = 8;

@@ -1,11 +1,11 @@
 /** A short run of the wire fuzzer. `npm run fuzz` runs the full version. */
 
 import { expect, test } from 'vitest';
-import { runFuzz } from '../fuzz/wire-fuzz.ts';
+import { fuzzSettings, runFuzz } from '../fuzz/wire-fuzz.ts';
 import { RealCluster, type RealNode } from '../support/clusters/real-cluster.ts';
 
 test('survives 3,000 malformed calls and connections, returns defined errors, and still serves valid calls', async () => {
-  await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory' });
+  await using cluster = await RealCluster.start({ nodes: 1, engine: 'memory', settings: fuzzSettings });
   const node = cluster.nodes[0] as RealNode;
   const result = await runFuzz({ port: node.ports.client, exited: node.exited }, { cases: 3_000, seed: 1 });
   expect(result.problems).toEqual([]);
