@@ -67,25 +67,34 @@ impl Acquire {
         let (mut caller, result) = oneshot::channel();
         tokio::spawn(self.client.inner.trace().scope(async move {
             let holder = self.holder.take().unwrap_or_else(this_process);
-            let mut unresolved = None;
-            let acquired = self
-                .keep_trying(&holder, &mut unresolved, &mut caller)
-                .await;
-            let is_uncertain = acquired.is_err() && unresolved.is_some();
-            // If the caller is gone, this drops the lock, which releases it.
+            let mut earlier = Earlier::default();
+            let acquired = self.keep_trying(&holder, &mut earlier, &mut caller).await;
+            let has_failed = acquired.is_err();
+            // If the caller is gone, this drops the unclaimed lock, which releases it.
             drop(caller.send(acquired));
-            if is_uncertain {
-                // If this attempt fails too, the lock expires after its TTL.
-                drop(self.attempt(&holder, &mut unresolved).await);
+            if has_failed {
+                self.abandon(&holder, earlier).await;
             }
         }));
-        result.await.unwrap_or_else(|_| Err(task_ended()))
+        let mut lock = result.await.map_err(|_| task_ended())??;
+        lock.unclaimed = None;
+        Ok(lock)
+    }
+
+    /// Releases the lock if a failed acquisition may have taken it. If that fails too, the lock expires after its TTL.
+    async fn abandon(&self, holder: &str, mut earlier: Earlier) {
+        if earlier.unresolved.is_some() {
+            drop(self.attempt(holder, &mut earlier).await);
+        }
+        if let Some(held) = earlier.unconfirmed {
+            drop(held.delete().await);
+        }
     }
 
     async fn keep_trying(
         &self,
         holder: &str,
-        unresolved: &mut Option<Error>,
+        earlier: &mut Earlier,
         caller: &mut oneshot::Sender<Result<Lock, Error>>,
     ) -> Result<Lock, Error> {
         if self.ttl.is_zero() {
@@ -101,10 +110,10 @@ impl Acquire {
         let mut tries = 0;
         loop {
             tries += 1;
-            let failure = match self.attempt(holder, unresolved).await {
+            let failure = match self.attempt(holder, earlier).await {
                 Ok(Attempt::Acquired(lock)) => return Ok(lock),
                 Ok(Attempt::Held { context, by }) => {
-                    *unresolved = None;
+                    earlier.unresolved = None;
                     let name = String::from_utf8_lossy(&self.name);
                     let message = format!("the lock {name:?} is held{by}");
                     Error::lock_held(message, &context, tries)
@@ -127,7 +136,7 @@ impl Acquire {
             if let Some(wait) = self.wait {
                 let left = wait.saturating_sub(begun.elapsed());
                 if left.is_zero() {
-                    return Err(unresolved.clone().unwrap_or(failure));
+                    return Err(earlier.unresolved.clone().unwrap_or(failure));
                 }
                 delay = delay.min(left);
             }
@@ -137,18 +146,13 @@ impl Acquire {
         }
     }
 
-    /// Makes one attempt to acquire the lock. `unresolved` is the error from an earlier put whose outcome is unknown.
-    /// Retrying with the same request ID reveals whether that put acquired the lock.
-    async fn attempt(
-        &self,
-        holder: &str,
-        unresolved: &mut Option<Error>,
-    ) -> Result<Attempt, Error> {
+    /// Makes one attempt to acquire the lock.
+    async fn attempt(&self, holder: &str, earlier: &mut Earlier) -> Result<Attempt, Error> {
         let mut put = self
             .client
             .put(&self.bucket, &self.name, holder)
             .ttl(self.ttl);
-        if let Some(id) = unresolved.as_ref().and_then(Error::request_id) {
+        if let Some(id) = earlier.unresolved.as_ref().and_then(Error::request_id) {
             put = put.request_id(id);
         }
         let sent = Instant::now();
@@ -159,16 +163,16 @@ impl Acquire {
             .within(self.ttl);
         let compared = put.await.inspect_err(|error| {
             if error.reason() == ErrorReason::RequestForgotten {
-                *unresolved = None;
+                earlier.unresolved = None;
             } else if error.outcome() == Some(Outcome::Unknown) {
-                *unresolved = Some(error.clone());
+                earlier.unresolved = Some(error.clone());
             }
         })?;
         match compared {
             Compared::Applied(taken) => {
                 let context = taken.context.clone();
                 let by = String::new();
-                let lock = self.taken(taken, sent, unresolved.is_some()).await?;
+                let lock = self.taken(taken, sent, earlier).await?;
                 Ok(lock.map_or(Attempt::Held { context, by }, Attempt::Acquired))
             }
             Compared::Refused(refused) => {
@@ -190,7 +194,7 @@ impl Acquire {
         &self,
         taken: PutResult,
         sent: Instant,
-        is_retry: bool,
+        earlier: &mut Earlier,
     ) -> Result<Option<Lock>, Error> {
         let (state, _) = watch::channel(Some(sent + self.ttl));
         let held = Arc::new(Held {
@@ -201,19 +205,31 @@ impl Acquire {
             context: taken.context,
             state,
         });
-        // Create the lock first, so that it is dropped and released if the touch fails.
-        let mut lock = Lock {
-            token: taken.revision.unwrap_or_default(),
-            renewer: None,
-            runtime: Handle::current(),
-            held,
-        };
-        if (taken.report.replayed || is_retry) && !lock.held.touch().await? {
-            return Ok(None);
+        if taken.report.replayed || earlier.unresolved.is_some() {
+            earlier.unconfirmed = Some(Arc::clone(&held));
+            let is_held = held.touch().await?;
+            earlier.unconfirmed = None;
+            if !is_held {
+                return Ok(None);
+            }
         }
-        lock.renewer = Some(tokio::spawn(renew(Arc::clone(&lock.held))).abort_handle());
-        Ok(Some(lock))
+        Ok(Some(Lock {
+            token: taken.revision.unwrap_or_default(),
+            renewer: tokio::spawn(renew(Arc::clone(&held))).abort_handle(),
+            unclaimed: Some(Handle::current()),
+            held,
+        }))
     }
+}
+
+/// What the earlier attempts of one acquisition may have left behind.
+#[derive(Default)]
+struct Earlier {
+    /// The error from a put whose outcome is unknown. Retrying with the same request ID reveals whether it was applied.
+    unresolved: Option<Error>,
+    /// A lease whose first renewal failed. A later attempt can still return this lease to the caller, so it must not be
+    /// released until the acquisition has failed.
+    unconfirmed: Option<Arc<Held>>,
 }
 
 enum Attempt {
@@ -239,18 +255,19 @@ impl IntoFuture for Acquire {
     }
 }
 
-/// A lock that is held until it is released or lost. Dropping the lock releases it in the background. If the runtime
-/// shuts down first, the lock expires after its [TTL](Acquire::ttl).
+/// A lock that is held until it is released or lost. If you drop the lock without releasing it, it expires after its
+/// [TTL](Acquire::ttl).
 ///
 /// The lock is stored as a key with a TTL, which the holder keeps renewing. Safety doesn't depend on synchronized
 /// clocks. The holder measures the TTL from the time it sent its last successful renewal. The servers measure the TTL
 /// from the time that renewal arrived. The holder therefore considers the lock lost before the key expires.
-#[must_use = "dropping a lock releases it"]
+#[must_use = "dropping a lock stops its renewal, so the lock expires"]
 pub struct Lock {
     held: Arc<Held>,
     token: u64,
-    renewer: Option<AbortHandle>,
-    runtime: Handle,
+    renewer: AbortHandle,
+    /// The runtime that releases the lock if it is dropped before the caller receives it.
+    unclaimed: Option<Handle>,
 }
 
 impl Lock {
@@ -279,7 +296,8 @@ impl Lock {
     /// Releases the lock. This is safe to call if the lock was lost. If the release fails, the lock expires after its
     /// [TTL](Acquire::ttl).
     pub async fn release(&self) -> Result<(), Error> {
-        self.stop_renewing();
+        self.renewer.abort();
+        self.held.state.send_replace(None);
         // The release continues if the caller drops this future.
         let release = self
             .held
@@ -291,20 +309,13 @@ impl Lock {
             .await
             .unwrap_or_else(|_| Err(task_ended()))
     }
-
-    /// Returns false if the lock was already lost or released.
-    fn stop_renewing(&self) -> bool {
-        if let Some(renewer) = &self.renewer {
-            renewer.abort();
-        }
-        self.held.state.send_replace(None).is_some()
-    }
 }
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        if self.stop_renewing() {
-            self.runtime.spawn(Arc::clone(&self.held).delete());
+        self.renewer.abort();
+        if let Some(runtime) = &self.unclaimed {
+            runtime.spawn(Arc::clone(&self.held).delete());
         }
     }
 }

@@ -150,3 +150,35 @@ async fn lock_is_lost_after_its_ttl_when_renewals_hang() {
     assert!(begun.elapsed() >= Duration::from_secs(1));
     assert!(!lock.is_held());
 }
+
+#[tokio::test]
+async fn a_lock_is_not_released_by_a_failed_attempt_or_by_a_drop() {
+    let calls = std::sync::atomic::AtomicUsize::new(0);
+    let node = Node::start(move |operation| {
+        match (
+            calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed),
+            operation,
+        ) {
+            // The first put and the first touch fail.
+            (0 | 2, _) => Reply::Fail(failure(
+                Code::Aborted,
+                ErrorReason::Contention,
+                WriteOutcome::Unknown,
+            )),
+            (_, Op::Put(_)) => put_reply(true, 7),
+            (_, Op::Touch(_)) => touched(),
+            _ => Reply::Hang,
+        }
+    })
+    .await;
+    let client = client_of(&[&node]).attempts(1).connect().await.unwrap();
+    let has_deleted = || node.received().iter().any(|op| matches!(op, Op::Delete(_)));
+    let lock = client.lock("locks", "key").await.unwrap();
+    assert!(!has_deleted(), "the caller received a released lock");
+    drop(lock);
+    client.put("locks", "later", "").await.unwrap();
+    assert!(
+        !has_deleted(),
+        "a dropped lock must last until its TTL ends"
+    );
+}
