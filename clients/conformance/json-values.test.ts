@@ -71,10 +71,10 @@ describe('JSON values', { tags: 'slow' }, () => {
     check('keeps unknown fields', async (key) => {
       const wider = sample.replace('"tea"}]', '"tea","size":2}],"more":{"n":123456789012345678901234567890}');
       await server.client.put('default', key, wider);
-      const renamed = await order(language, 'rename', key);
-      expect(renamed).toMatchObject(hasFixedFields ? failure('$.items[0].size') : { ok: {} });
       await order(language, 'pay', key);
-      await expectStored(key, paid(hasFixedFields ? wider : wider.replace('tea', 'coffee')));
+      await expectStored(key, paid(wider));
+      await order(language, 'rename', key);
+      await expectStored(key, paid(wider.replace(hasFixedFields ? '"tea","size":2' : '"tea"', '"coffee"')));
     });
 
     check('keeps unknown fields when it merges siblings', async (key) => {

@@ -132,8 +132,9 @@ func (b *Bucket[T]) Delete(ctx context.Context, key string, opts ...DeleteOption
 
 // Update reads a key, stores the result of the change function, and returns the key's new value. The function may be
 // called more than once, and an error from it cancels the update. In a linearizable bucket, Update is a compare-and-set
-// loop. See [Client.Update] for other buckets. Without a resolver, an update that creates siblings returns a
-// [*ConflictError] with Applied set. With the JSON codec, the value keeps the fields that T doesn't know.
+// loop. See [Client.Update] for other buckets. Without a resolver, concurrent updates succeed but leave siblings, which
+// only a reader with a resolver can read. With the JSON codec, the value keeps the fields that T doesn't know, except
+// in the array items that the function changes.
 //
 // The key keeps its expiry, and a new key gets the bucket's TTL. To set the expiry instead, pass [WithTTL] or
 // [WithExpireTime].
@@ -155,7 +156,7 @@ func (b *Bucket[T]) Update(
 		}
 		return Store(encoded), err
 	}, nil)
-	u.resolver, u.expiry, u.typed = b.resolver(true), WithKeptExpiry(), true
+	u.resolver, u.expiry, u.createsWithDefaultTTL = b.resolver(true), WithKeptExpiry(), true
 	for _, opt := range expiry {
 		u.expiry = opt
 	}

@@ -150,7 +150,8 @@ func WithBlindWrite(mode BlindWrite) MutationOption {
 	return blindOption(mode)
 }
 
-// WithTTL makes the value expire ttl after the write, according to the coordinator's clock. The minimum is a millisecond.
+// WithTTL makes the value expire ttl after the write, according to the coordinator's clock.
+// A TTL of 2 to 999 nanoseconds is rejected, because it looks like a number without a unit.
 func WithTTL(ttl time.Duration) ExpiryOption {
 	return ttlOption(ttl)
 }
@@ -254,10 +255,11 @@ func (neverOption) applyToTouch(r *kindredv1.TouchRequest) {
 }
 
 // invalidTTL rejects a request whose TTL is so short that the caller must have left out the unit, as in WithTTL(60).
+// The range is narrow because time.Until can return any duration, and tests use time.Nanosecond to expire a key at once.
 func (op operation) invalidTTL(request any) error {
 	if write, ok := request.(interface{ GetTtl() *durationpb.Duration }); ok {
-		if ttl := write.GetTtl().AsDuration(); 0 < ttl && ttl < time.Millisecond {
-			return invalidArgument(op, "ttl", fmt.Sprintf("%v is less than a millisecond; add a unit, as in %d*time.Second", ttl, int64(ttl)))
+		if ttl := write.GetTtl().AsDuration(); time.Nanosecond < ttl && ttl < time.Microsecond {
+			return invalidArgument(op, "ttl", fmt.Sprintf("%v is less than a microsecond; add a unit, as in %d*time.Second", ttl, int64(ttl)))
 		}
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -54,9 +53,9 @@ func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, 
 		return nil, err
 	}
 	attempt := func(keeps fieldFilter) ([]byte, error) {
-		merged, err := keeps.merge(stored, base, result, "$")
-		if err != nil || reflect.DeepEqual(merged, result) {
-			return resultData, err
+		merged := keeps.merge(stored, base, result)
+		if reflect.DeepEqual(merged, result) {
+			return resultData, nil
 		}
 		data, err := json.Marshal(merged)
 		if err != nil {
@@ -82,17 +81,17 @@ func (c jsonCodec[T]) restore(storedData, baseData, resultData []byte) ([]byte, 
 // A fieldFilter reports whether to keep a stored field that the base lacks.
 type fieldFilter func(name string) bool
 
-func (keeps fieldFilter) merge(stored, base, result any, path string) (any, error) {
+func (keeps fieldFilter) merge(stored, base, result any) any {
 	if s, b, r, ok := allOfType[map[string]any](stored, base, result); ok {
-		return keeps.mergeObjects(s, b, r, path)
+		return keeps.mergeObjects(s, b, r)
 	}
 	if reflect.DeepEqual(base, result) {
-		return stored, nil
+		return stored
 	}
 	if s, b, r, ok := allOfType[[]any](stored, base, result); ok && len(s) == len(b) {
-		return mergeArrays(s, b, r, path)
+		return mergeArrays(s, b, r)
 	}
-	return result, nil
+	return result
 }
 
 func allOfType[T any](stored, base, result any) (s, b, r T, ok bool) {
@@ -102,7 +101,7 @@ func allOfType[T any](stored, base, result any) (s, b, r T, ok bool) {
 	return s, b, r, isStored && isBase && isResult
 }
 
-func (keeps fieldFilter) mergeObjects(stored, base, result map[string]any, path string) (_ any, err error) {
+func (keeps fieldFilter) mergeObjects(stored, base, result map[string]any) any {
 	merged := maps.Clone(result)
 	for name, value := range stored {
 		own := ownName(name, stored, base, result)
@@ -110,15 +109,13 @@ func (keeps fieldFilter) mergeObjects(stored, base, result map[string]any, path 
 		if after, isSet := result[own]; isSet {
 			delete(merged, own)
 			if merged[name] = after; isKnown {
-				if merged[name], err = keeps.merge(value, before, after, path+"."+name); err != nil {
-					return nil, err
-				}
+				merged[name] = keeps.merge(value, before, after)
 			}
 		} else if _, isRestored := result[name]; !isKnown && !isRestored && keeps(name) {
 			merged[name] = value
 		}
 	}
-	return merged, nil
+	return merged
 }
 
 // ownName returns the name under which T writes a stored field, because Unmarshal ignores case.
@@ -136,9 +133,9 @@ func ownName(name string, stored map[string]any, written ...map[string]any) stri
 	return name
 }
 
-// mergeArrays restores the items that the caller didn't change. Items have no identity, so if an item with unknown
-// fields is gone and a new one has appeared, there is no way to tell an edit from a replacement.
-func mergeArrays(stored, base, result []any, path string) (any, error) {
+// mergeArrays restores the items that the caller didn't change. Items have no identity, so an edited item counts as
+// a new one.
+func mergeArrays(stored, base, result []any) any {
 	text := func(item any) string {
 		data, _ := json.Marshal(item) // Decoded JSON can always be encoded.
 		return string(data)
@@ -147,52 +144,42 @@ func mergeArrays(stored, base, result []any, path string) (any, error) {
 	for i, item := range result {
 		unmatched[text(item)] = append(unmatched[text(item)], i)
 	}
-	merged, matches, missing := slices.Clone(result), 0, ""
+	merged := slices.Clone(result)
 	for i, item := range stored {
-		lost, key := lostField(item, base[i], fmt.Sprintf("%s[%d]", path, i)), text(base[i])
-		if len(unmatched[key]) == 0 && lost != "" {
+		lossy, key := losesData(item, base[i]), text(base[i])
+		if len(unmatched[key]) == 0 && lossy {
 			key = text(item) // The item may have been restored from another sibling.
 		}
 		if places := unmatched[key]; len(places) > 0 {
-			if unmatched[key], matches = places[1:], matches+1; lost != "" {
+			if unmatched[key] = places[1:]; lossy {
 				merged[places[0]] = item
 			}
-		} else if lost != "" {
-			missing = lost
 		}
 	}
-	if missing != "" && matches < len(result) {
-		return nil, fmt.Errorf("the update would lose %s; declare that field without omitempty, or replace the value with Put", missing)
-	}
-	return merged, nil
+	return merged
 }
 
-// lostField returns the path of a stored field that the base lacks or has rounded, or "" if there is none.
-func lostField(stored, base any, path string) string {
+// losesData reports whether the base lacks or has rounded a stored field.
+func losesData(stored, base any) bool {
 	switch stored := stored.(type) {
 	case map[string]any:
 		fields, _ := base.(map[string]any)
 		for name, value := range stored {
-			if lost := lostField(value, fields[ownName(name, stored, fields)], path+"."+name); lost != "" {
-				return lost
+			if losesData(value, fields[ownName(name, stored, fields)]) {
+				return true
 			}
 		}
 	case []any:
 		items, _ := base.([]any)
-		if len(items) < len(stored) {
-			return path
-		}
 		for i, item := range stored {
-			if lost := lostField(item, items[i], fmt.Sprintf("%s[%d]", path, i)); lost != "" {
-				return lost
+			if i >= len(items) || losesData(item, items[i]) {
+				return true
 			}
 		}
 	case nil:
 	default:
 		number, _ := stored.(json.Number)
-		if base == nil || len(number) > floatDigits && base != stored {
-			return path
-		}
+		return base == nil || len(number) > floatDigits && base != stored
 	}
-	return ""
+	return false
 }

@@ -112,9 +112,8 @@ type update struct {
 	readOptions  []ReadOption
 	writeOptions []WriteOption
 	expiry       PutOption
-	// typed makes WithKeptExpiry use the bucket's TTL if the key is absent, and makes the update report the siblings
-	// that it creates if there is no resolver.
-	typed bool
+	// createsWithDefaultTTL makes WithKeptExpiry use the bucket's TTL if the key is absent.
+	createsWithDefaultTTL bool
 
 	// left is the number of write attempts that the update may still make.
 	left int
@@ -241,7 +240,7 @@ func (u *update) mergeSiblings(ctx context.Context, written Change, result *Writ
 		updated.Value = &written.value
 	}
 	dot := result.Dot
-	for updated.VersionsHeld > 1 && (u.resolver != nil || u.typed) {
+	for updated.VersionsHeld > 1 && u.resolver != nil {
 		// Wait for a random time first, so that one of the racing updates can merge the siblings before the others try.
 		if !u.pause(ctx) {
 			if errors.Is(ctx.Err(), context.Canceled) {
@@ -370,7 +369,7 @@ func (u *update) expiryOfWrite() PutOption {
 	switch {
 	case !latest.IsZero():
 		return WithExpireTime(latest)
-	case u.typed:
+	case u.createsWithDefaultTTL:
 		return nil
 	default:
 		return u.expiry

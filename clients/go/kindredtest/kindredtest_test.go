@@ -223,6 +223,9 @@ func testMessages(t *testing.T, c *kindred.Client) {
 	expect(errorOf(c.Put(ctx, "", "k", none, kindred.WithTTL(math.MaxInt64))), invalid, "omit")
 	expect(errorOf(c.Put(ctx, "", "k", none, kindred.WithTTL(60))), invalid, "time.Second")
 	expect(errorOf(c.WriteAll(ctx, []kindred.Mutation{kindred.NewPut("", "k", none, kindred.WithTTL(60))})), invalid, "time.Second")
+	for _, ttl := range []time.Duration{time.Nanosecond, 500 * time.Microsecond} {
+		must(t, errorOf(c.Put(ctx, "", "brief", none, kindred.WithTTL(ttl))))
+	}
 	pipeline := c.Pipeline()
 	defer pipeline.Close()
 	expect(errorOf(pipeline.Touch(ctx, "", "k", kindred.WithTTL(60)).Wait(ctx)), invalid, "time.Second")
@@ -234,7 +237,9 @@ func testMessages(t *testing.T, c *kindred.Client) {
 		bucket := kindred.NewBucket[int](c, name)
 		return errorOf(bucket.Update(limited, "raced", func(int, bool) (int, error) { return 1, bucket.Put(ctx, "raced", 2) }))
 	}
-	expect(race(ctx, "default"), kindred.ErrConflict, "including this update")
+	must(t, race(ctx, "default"))
+	_, _, err := kindred.NewBucket[int](c, "default").Get(ctx, "raced")
+	expect(err, kindred.ErrConflict, "WithResolver")
 	limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 	defer cancel()
 	if err := race(limited, "locks"); !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "versions") {

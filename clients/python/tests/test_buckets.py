@@ -302,19 +302,20 @@ if TYPE_CHECKING:
         assert_type(await suspending.bucket("b", int).update("k", lambda number: (number or 0) + 1), int)
 
 
-async def test_rejects_a_dictionary_key_that_json_would_change(client: Any, key: str) -> None:
-    with pytest.raises(ValueError, match=r"\$\.a\[0\] has the key 1"):
-        await awaited(client.bucket("default").put(key, {"a": [{1: "one"}]}))
+async def test_integer_keys_become_text_unless_they_collide(client: Any, key: str) -> None:
+    bucket = client.bucket("default")
+    await awaited(bucket.put(key, {1: "one"}))
+    assert await awaited(bucket.get(key)) == {"1": "one"}
+    with pytest.raises(ValueError, match=r"\$\.a\[0\] has the keys 1 and '1'"):
+        await awaited(bucket.put(key, {"a": [{1: "one", "1": "uno"}]}))
 
 
-async def test_update_reports_the_siblings_that_it_creates(server: TestServer, client: Any, key: str) -> None:
+async def test_update_succeeds_if_it_creates_siblings(server: TestServer, client: Any, key: str) -> None:
     def race(_: object) -> int:
         server.client.put("default", key, "1")
         return 2
 
-    with pytest.raises(kindred.ConflictError, match="no resolver") as raised:
-        await awaited(client.bucket("default").update(key, race))
-    assert raised.value.applied
+    assert await awaited(client.bucket("default").update(key, race)) == 2
 
 
 async def test_errors_describe_the_call(client: Any, key: str) -> None:

@@ -128,9 +128,8 @@ impl<T: 'static> Bucket<T> {
     ///
     /// The closure receives the current value, or `None` if the key is absent. It runs again only if its write was
     /// definitely not applied. In a linearizable bucket, the update is a compare-and-set loop. In other buckets,
-    /// concurrent updates create siblings, which the [resolver](Self::resolver) merges. Without a resolver, an update
-    /// that creates siblings fails with an applied [conflict](Error::conflict). With the JSON codec, the value keeps the
-    /// fields that `T` doesn't know.
+    /// concurrent updates create siblings, which the [resolver](Self::resolver) merges. With the JSON codec, the value
+    /// keeps the fields that `T` doesn't know, except in the array items that the closure changes.
     pub fn update<F>(&self, key: impl AsRef<[u8]>, change: F) -> BucketUpdate<'_, T, F>
     where
         F: FnMut(Option<T>) -> T + Send,
@@ -351,7 +350,6 @@ impl<'a, T: 'static, F: FnMut(Option<T>) -> T + Send + 'a> IntoFuture for Bucket
             let options = UpdateOptions {
                 ttl: self.ttl,
                 keep_expiry: true,
-                reports_siblings: true,
                 ..UpdateOptions::default()
             };
             let mut written = Value::default();

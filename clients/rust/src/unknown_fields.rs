@@ -38,7 +38,7 @@ pub(crate) fn keep<T: 'static>(
         let read = |value: &Value| Json::of(&round_trip(value)?).map(Json::sorted);
         let changed = Json::of(&result)?;
         let attempt = |keeps: Filter<'_>| -> Result<Value, CodecError> {
-            let merged = merge(stored, base, &changed, "$", keeps)?;
+            let merged = merge(stored, base, &changed, keeps);
             if merged == changed {
                 return Ok(result.clone());
             }
@@ -130,91 +130,65 @@ impl Serialize for Json {
     }
 }
 
-fn merge(
-    stored: &Json,
-    base: &Json,
-    result: &Json,
-    path: &str,
-    keeps: Filter<'_>,
-) -> Result<Json, CodecError> {
+fn merge(stored: &Json, base: &Json, result: &Json, keeps: Filter<'_>) -> Json {
     match (stored, base, result) {
         (Json::Object(stored), Json::Object(base), Json::Object(result)) => {
             let mut merged = result.clone();
             for (name, value) in stored {
                 let value = match (base.get(name), result.get(name)) {
-                    (Some(before), Some(after)) => {
-                        merge(value, before, after, &format!("{path}.{name}"), keeps)?
-                    }
+                    (Some(before), Some(after)) => merge(value, before, after, keeps),
                     (None, None) if keeps(name) => value.clone(),
                     _ => continue,
                 };
                 merged.insert(name.clone(), value);
             }
-            Ok(Json::Object(merged))
+            Json::Object(merged)
         }
-        _ if base == result => Ok(stored.clone()),
+        _ if base == result => stored.clone(),
         // The type only reordered the items, so it dropped nothing.
-        _ if stored.clone().sorted() == base.clone().sorted() => Ok(result.clone()),
+        _ if stored.clone().sorted() == base.clone().sorted() => result.clone(),
         (Json::Array(stored), Json::Array(base), Json::Array(result))
             if stored.len() == base.len() =>
         {
-            merge_arrays(stored, base, result, path)
+            merge_arrays(stored, base, result)
         }
-        _ => Ok(result.clone()),
+        _ => result.clone(),
     }
 }
 
-/// Restores the items that the caller didn't change. Items have no identity, so if an item with unknown fields is gone
-/// and a new one has appeared, there is no way to tell an edit from a replacement.
-fn merge_arrays(
-    stored: &[Json],
-    base: &[Json],
-    result: &[Json],
-    path: &str,
-) -> Result<Json, CodecError> {
+/// Restores the items that the caller didn't change. Items have no identity, so an edited item counts as a new one.
+fn merge_arrays(stored: &[Json], base: &[Json], result: &[Json]) -> Json {
     let mut unmatched = BTreeMap::<_, VecDeque<_>>::new();
     for (index, item) in result.iter().enumerate() {
         unmatched.entry(item).or_default().push_back(index);
     }
-    let (mut merged, mut missing) = (result.to_vec(), None);
-    for (index, (item, before)) in stored.iter().zip(base).enumerate() {
-        let lost = lost_field(item, Some(before));
+    let mut merged = result.to_vec();
+    for (item, before) in stored.iter().zip(base) {
         // The item may have been restored from another sibling.
         let place = [before, item]
             .iter()
             .find_map(|key| unmatched.get_mut(key)?.pop_front());
-        match (place, lost) {
-            (Some(place), Some(_)) => merged[place] = item.clone(),
-            (None, Some(lost)) => missing = Some(format!("{path}[{index}]{lost}")),
-            (_, None) => {}
+        if let Some(place) = place.filter(|_| loses_data(item, Some(before))) {
+            merged[place] = item.clone();
         }
     }
-    match missing {
-        Some(field) if unmatched.values().any(|places| !places.is_empty()) => {
-            let advice = "add that field to your type, or replace the value with put";
-            Err(format!("the update would lose {field}: {advice}").into())
-        }
-        _ => Ok(Json::Array(merged)),
-    }
+    Json::Array(merged)
 }
 
-/// Returns the relative path of a stored field that the base lacks or has rounded.
-fn lost_field(stored: &Json, base: Option<&Json>) -> Option<String> {
+/// Returns true if the base lacks or has rounded a stored field.
+fn loses_data(stored: &Json, base: Option<&Json>) -> bool {
     match (stored, base) {
-        (Json::Object(stored), Some(Json::Object(base))) => {
-            stored.iter().find_map(|(name, value)| {
-                Some(format!(".{name}{}", lost_field(value, base.get(name))?))
-            })
-        }
+        (Json::Object(stored), Some(Json::Object(base))) => stored
+            .iter()
+            .any(|(name, value)| loses_data(value, base.get(name))),
         (Json::Array(stored), Some(Json::Array(base))) => stored
             .iter()
             .enumerate()
-            .find_map(|(at, item)| Some(format!("[{at}]{}", lost_field(item, base.get(at))?))),
+            .any(|(at, item)| loses_data(item, base.get(at))),
         (Json::Text(stored), Some(Json::Text(base))) => {
             let is_long_number = stored.len() > FLOAT_DIGITS && !stored.starts_with('"');
-            (is_long_number && stored != base).then(String::new)
+            is_long_number && stored != base
         }
-        (_, None) => Some(String::new()),
-        _ => None,
+        _ => base.is_none(),
     }
 }

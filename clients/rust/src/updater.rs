@@ -25,8 +25,6 @@ pub(crate) struct UpdateOptions {
     pub(crate) write: Option<WriteOptions>,
     pub(crate) ttl: Option<Duration>,
     pub(crate) keep_expiry: bool,
-    /// Makes an update without a resolver fail if its write creates siblings.
-    pub(crate) reports_siblings: bool,
 }
 
 /// Returns the expiry that preserves the expiration of the values in `found`, or `None` if there are no values.
@@ -74,7 +72,6 @@ pub(crate) struct Updater<'a> {
     inherited: Inherited,
     ttl: Option<Duration>,
     keep_expiry: bool,
-    reports_siblings: bool,
     /// The time and attempt limits for the whole update.
     budget: Budget,
 }
@@ -104,7 +101,6 @@ impl<'a> Updater<'a> {
             inherited,
             ttl: options.ttl,
             keep_expiry: options.keep_expiry,
-            reports_siblings: options.reports_siblings,
             budget: client.inner.budget(),
         }
     }
@@ -256,7 +252,7 @@ impl<'a> Updater<'a> {
             context: written.context,
             versions_held: written.versions_held,
         };
-        if self.resolver.is_none() && !self.reports_siblings {
+        if self.resolver.is_none() {
             return Ok(updated);
         }
         for _ in 0..self.client.inner.update_attempts {

@@ -97,16 +97,23 @@ async fn errors_describe_the_call(client: &Client) {
         tokio::task::block_in_place(|| Handle::current().block_on(race)).unwrap();
         2
     });
-    assert!(update.await.unwrap_err().conflict().unwrap().applied);
+    assert_eq!(update.await.unwrap(), 2);
+    assert!(
+        numbers
+            .get("unmerged")
+            .await
+            .unwrap_err()
+            .conflict()
+            .is_some()
+    );
 }
 
-/// Drops a task that acquires, holds and releases a lock at each point where the task waits.
+/// Drops a task that acquires and releases a lock at each point where the task waits.
 async fn a_lock_is_free_after_any_step(client: &Client) {
     let lock = || client.lock("exact", "dropped").ttl(HOUR).wait(HANG);
     for steps in 1.. {
         let mut work = Box::pin(async {
             let held = lock().await.unwrap();
-            tokio::task::yield_now().await;
             held.release().await.unwrap();
         });
         let mut left = steps;

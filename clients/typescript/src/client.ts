@@ -466,7 +466,7 @@ export class Client {
     key: Key,
     change: UpdateFunction,
     options: AsyncUpdateOptions,
-    isTyped: boolean,
+    keepsExpiryByDefault: boolean,
   ): Promise<UpdateResult> {
     return updateKey(
       {
@@ -480,7 +480,7 @@ export class Client {
         ...options,
         resolver: options.resolver ?? this.#resolvers.get(prepared(true, () => bucketOf(bucket))),
         timeoutMs: options.timeoutMs ?? this.#attempts.defaults.timeoutMs,
-        isTyped,
+        keepsExpiryByDefault,
       },
     );
   }

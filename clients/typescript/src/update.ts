@@ -79,8 +79,8 @@ export interface AsyncUpdateOptions extends Omit<UpdateOptions, 'resolver'> {
 
 export interface UpdateSettings extends AsyncUpdateOptions {
   readonly timeoutMs: number;
-  /** A typed update keeps an existing key's expiration time by default, and fails if it creates siblings that it can't merge. */
-  readonly isTyped?: boolean;
+  /** Applies `keepExpiry` if the key exists and the options set no other expiration time. */
+  readonly keepsExpiryByDefault?: boolean;
 }
 
 /** Updates one key. Throws ConflictError if its siblings can't be resolved, or if it loses every race until the timeout. */
@@ -147,17 +147,17 @@ class Update {
    * Merges our write with its siblings. Stops once another writer has seen our version, because that writer takes over the merge.
    */
   async #resolveSiblings(value: Value | undefined, written: WriteResult): Promise<UpdateResult> {
-    const { resolver, isTyped = false } = this.#options;
+    const { resolver } = this.#options;
     let left: UpdateResult = { value, context: written.context, versionsHeld: written.versionsHeld };
     let ours = written.dot;
     // Pause before each attempt. A concurrent update may resolve the siblings in the meantime, which saves this one the work.
-    while (left.versionsHeld > 1 && (resolver !== undefined || isTyped) && (await this.#pause())) {
+    while (left.versionsHeld > 1 && resolver !== undefined && (await this.#pause())) {
       const { context } = left;
       const found = await this.#afterWrite([], context, () => this.#read(context));
       if (found === undefined) return left;
       const versions = versionsOf(found);
       const merged = await this.#afterWrite(versions, found.context, async () => ({
-        value: await this.#current(found),
+        value: await resolved(found, resolver),
       }));
       if (merged === undefined) return left;
       left = { ...merged, context: found.context, versionsHeld: Math.max(1, versions.length) };
@@ -239,9 +239,9 @@ class Update {
   }
 
   #expiry(found: GetResult): Expiry {
-    const { ttlMs, expireTime, keepExpiry, isTyped = false } = this.#options;
+    const { ttlMs, expireTime, keepExpiry, keepsExpiryByDefault = false } = this.#options;
     if (ttlMs !== undefined || expireTime !== undefined) return this.#options;
-    return (keepExpiry ?? (isTyped && found.state !== 'absent')) ? keptExpiry(found) : {};
+    return (keepExpiry ?? (keepsExpiryByDefault && found.state !== 'absent')) ? keptExpiry(found) : {};
   }
 
   #write(value: Value | undefined, context: Context, expiry: Expiry): Promise<WriteResult> {

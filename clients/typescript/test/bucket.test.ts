@@ -207,10 +207,11 @@ describe('the JSON codec', () => {
   });
 });
 
-test('a typed update without a resolver reports the siblings that it creates', async () => {
+test('a typed update without a resolver succeeds even if it creates siblings', async () => {
   const bucket = client.bucket<number>('default');
   const update = bucket.update('unmerged', () => bucket.put('unmerged', 1).then(() => 2));
-  expect(await failureOf(update)).toMatchObject({ name: 'ConflictError', outcome: 'APPLIED' });
+  expect(await update).toBe(2);
+  expect(await failureOf(bucket.get('unmerged'))).toMatchObject({ name: 'ConflictError' });
 });
 
 test('a lock is free after its acquisition is aborted at any step', async () => {

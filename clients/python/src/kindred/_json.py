@@ -52,7 +52,10 @@ def _problem(value: object) -> str:
     if isinstance(value, dict):
         for name, item in value.items():
             if not isinstance(name, str):
-                return f" has the key {name!r}, but JSON keys are strings"
+                if name is not None and not isinstance(name, (int, float)):
+                    return f" has the key {name!r}, but JSON keys are strings"
+                if (text := json.dumps(name)) in value:
+                    return f" has the keys {name!r} and {text!r}, which are the same key in JSON"
             if problem := _problem(item):
                 return f".{name}{problem}"
         return ""

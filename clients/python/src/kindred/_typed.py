@@ -151,7 +151,7 @@ class TypedOperations(Generic[V]):
             resolver=self._version_resolver(key, writes=True),
             ttl=ttl,
             keep_expiry=ttl is None,
-            typed=True,
+            new_key_expires=True,
         )
         merged = self._decode(key, result.value)
         # If another client has already deleted the key again, return what this update wrote.

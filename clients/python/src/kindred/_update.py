@@ -69,13 +69,12 @@ def update(
     keep_expiry: bool = False,
     read: ReadOptions | None = None,
     write: WriteOptions | None = None,
-    typed: bool = False,
+    new_key_expires: bool = False,
     min_context: Context | None = None,
 ) -> Steps[UpdateResult]:
     """Updates a key. Calls `change` again only if the previous write definitely wasn't applied.
 
-    With `typed`, `keep_expiry` doesn't apply to an absent key, which gets the bucket's TTL. A typed update
-    also fails if it creates siblings and has no resolver.
+    With `new_key_expires`, `keep_expiry` doesn't apply to an absent key, which gets the bucket's TTL.
     """
     check_function("change", change)
     if resolver is not None:
@@ -101,7 +100,7 @@ def update(
         if wanted is KEEP:
             return UpdateResult(current, seen.context, 0)
         value = None if wanted is DELETE else _wire.value_of(wanted)
-        keeps = keep_expiry and not (typed and current is None)
+        keeps = keep_expiry and not (new_key_expires and current is None)
         try:
             stored = yield from _store(
                 operations,
@@ -121,7 +120,7 @@ def update(
             if (yield from races.pause()):
                 continue
             break
-        if resolver is None and not typed:
+        if resolver is None:
             return UpdateResult(value, stored.context, stored.versions_held)
         return (
             yield from _merge_siblings(operations, bucket, key, resolver, read, write, value, stored, races)
@@ -137,7 +136,7 @@ def _merge_siblings(
     operations: Operations,
     bucket: str,
     key: str | bytes,
-    resolver: Resolver | None,
+    resolver: Resolver,
     read: ReadOptions,
     write: WriteOptions | None,
     value: Value | None,
@@ -173,7 +172,7 @@ def _merge_siblings(
         except Exception as error:
             # Catch resolver errors too, because the caller must always learn that the write was applied.
             if isinstance(error, KindredError):
-                if _lost_race(error) and not isinstance(error, ConflictError):
+                if _lost_race(error):
                     failed = error
                     continue
                 if error.code is grpc.StatusCode.DEADLINE_EXCEEDED:
@@ -185,8 +184,7 @@ def _merge_siblings(
     if result.versions_held <= 1:
         return result
     raise ConflictError(
-        "the write was applied, but its siblings could not be resolved"
-        + ("" if resolver else ", because there is no resolver"),
+        "the write was applied, but its siblings could not be resolved",
         versions=tuple(versions_of(seen)) if seen else (),
         context=context,
         applied=True,

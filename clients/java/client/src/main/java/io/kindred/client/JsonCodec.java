@@ -139,7 +139,14 @@ record JsonCodec<T>(TypeToken<T> type, Gson gson) implements ValueCodec<T> {
       return Double.isFinite(number) ? number : new BigDecimal(digits);
     }
     BigInteger integer = new BigInteger(digits);
-    return integer.bitLength() < Long.SIZE ? integer.longValue() : integer;
+    if (integer.bitLength() < Long.SIZE) {
+      return integer.longValue();
+    }
+    // JavaScript and Go write a double such as 1e20 without an exponent.
+    double number = integer.doubleValue();
+    boolean isDouble =
+        Double.isFinite(number) && BigDecimal.valueOf(number).toBigInteger().equals(integer);
+    return isDouble ? number : integer;
   }
 
   /** Gson's own adapter rounds a number that is just outside the range of a long. */

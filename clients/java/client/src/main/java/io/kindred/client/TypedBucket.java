@@ -155,10 +155,9 @@ public final class TypedBucket<T> {
   /**
    * Reads a key, applies a function and writes the result. The key keeps its expiration time, and a
    * new key gets the bucket's default TTL. In a linearizable bucket, the update is atomic. In a
-   * siblings bucket, concurrent updates create siblings, which the resolver merges. Without a
-   * resolver, an update that creates siblings throws a {@link ConflictException}. The function and
-   * the resolver run on the calling thread. With a JSON codec, the value keeps the fields that its
-   * type doesn't know.
+   * siblings bucket, concurrent updates create siblings, which the resolver merges. The function
+   * and the resolver run on the calling thread. With a JSON codec, the value keeps the fields that
+   * its type doesn't know, except in the array items that the function changes.
    *
    * @param key the key
    * @param change computes the new value from the current one; called again only if the previous
@@ -203,7 +202,7 @@ public final class TypedBucket<T> {
                         options,
                         resolverOf(key, true),
                         Optional.empty())
-                    .startTyped());
+                    .startWithDefaultTtl());
     // The result has no value if another client deleted the key right after the write.
     return decode(key, result.value().orElseGet(written::get));
   }

@@ -6,7 +6,6 @@ import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import com.google.gson.JsonPrimitive;
 import java.util.ArrayDeque;
-import java.util.ArrayList;
 import java.util.Deque;
 import java.util.HashMap;
 import java.util.HashSet;
@@ -84,7 +83,6 @@ final class UnknownFields {
               JsonParser.parseString(stored),
               JsonParser.parseString(base),
               JsonParser.parseString(result),
-              "$",
               keeps);
       return Optional.of(merged.toString())
           .filter(
@@ -94,19 +92,13 @@ final class UnknownFields {
   }
 
   private static JsonElement merge(
-      JsonElement stored,
-      JsonElement base,
-      JsonElement result,
-      String path,
-      Predicate<String> keeps) {
+      JsonElement stored, JsonElement base, JsonElement result, Predicate<String> keeps) {
     if (stored instanceof JsonObject fields
         && base instanceof JsonObject before
         && result instanceof JsonObject after) {
       for (String name : fields.keySet()) {
         if (before.has(name) && after.has(name)) {
-          after.add(
-              name,
-              merge(fields.get(name), before.get(name), after.get(name), path + "." + name, keeps));
+          after.add(name, merge(fields.get(name), before.get(name), after.get(name), keeps));
         } else if (!before.has(name) && !after.has(name) && keeps.test(name)) {
           after.add(name, fields.get(name));
         }
@@ -117,18 +109,16 @@ final class UnknownFields {
         && base instanceof JsonArray before
         && result instanceof JsonArray after
         && items.size() == before.size()) {
-      restoreItems(items, before, after, path);
+      restoreItems(items, before, after);
     }
     return result;
   }
 
   /**
-   * Restores the items that the caller didn't change. Items have no identity, so if an item with
-   * unknown fields is gone and a new one has appeared, there is no way to tell an edit from a
-   * replacement.
+   * Restores the items that the caller didn't change. Items have no identity, so an edited item
+   * counts as a new one.
    */
-  private static void restoreItems(
-      JsonArray stored, JsonArray base, JsonArray result, String path) {
+  private static void restoreItems(JsonArray stored, JsonArray base, JsonArray result) {
     if (texts(stored).equals(texts(base))) {
       // The type at most reordered the items, as a set does.
       return;
@@ -137,23 +127,13 @@ final class UnknownFields {
     for (int i = 0; i < result.size(); i++) {
       unmatched.computeIfAbsent(result.get(i).toString(), text -> new ArrayDeque<>()).add(i);
     }
-    List<String> missing = new ArrayList<>();
     for (int i = 0; i < stored.size(); i++) {
       JsonElement item = stored.get(i);
-      Optional<String> lost = lostField(item, base.get(i), path + "[" + i + "]");
       // The item may have been restored from another sibling.
       Optional<Integer> place = take(unmatched, base.get(i)).or(() -> take(unmatched, item));
-      if (place.isEmpty()) {
-        lost.ifPresent(missing::add);
-      } else if (lost.isPresent()) {
+      if (place.isPresent() && losesData(item, base.get(i))) {
         result.set(place.get(), item);
       }
-    }
-    if (!missing.isEmpty() && !unmatched.values().stream().allMatch(Deque::isEmpty)) {
-      throw new IllegalArgumentException(
-          "the update would lose "
-              + missing.get(0)
-              + ": add that field to your type, or replace the value with put");
     }
   }
 
@@ -165,18 +145,15 @@ final class UnknownFields {
     return Optional.ofNullable(unmatched.get(item.toString())).map(Deque::poll);
   }
 
-  /** Returns the path of a stored field that the base lacks or has rounded. */
-  private static Optional<String> lostField(JsonElement stored, JsonElement base, String path) {
+  /** Returns true if the base lacks or has rounded a stored field. */
+  private static boolean losesData(JsonElement stored, JsonElement base) {
     if (stored instanceof JsonObject fields && base instanceof JsonObject known) {
       return fields.keySet().stream()
-          .flatMap(name -> lostField(fields.get(name), known.get(name), path + "." + name).stream())
-          .findFirst();
+          .anyMatch(name -> losesData(fields.get(name), known.get(name)));
     }
     if (stored instanceof JsonArray items && base instanceof JsonArray known) {
       return IntStream.range(0, Math.min(items.size(), known.size()))
-          .boxed()
-          .flatMap(i -> lostField(items.get(i), known.get(i), path + "[" + i + "]").stream())
-          .findFirst();
+          .anyMatch(i -> losesData(items.get(i), known.get(i)));
     }
     // Gson reads an unknown enum constant as null.
     boolean isDropped = base == null || (base.isJsonNull() && !stored.isJsonNull());
@@ -187,6 +164,6 @@ final class UnknownFields {
             && base instanceof JsonPrimitive other
             && other.isNumber()
             && number.getAsBigDecimal().compareTo(other.getAsBigDecimal()) != 0;
-    return isDropped || isRounded ? Optional.of(path) : Optional.empty();
+    return isDropped || isRounded;
   }
 }

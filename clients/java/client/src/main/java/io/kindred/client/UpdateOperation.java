@@ -53,7 +53,7 @@ final class UpdateOperation {
 
   private final Trace trace;
   private final long deadlineNanos;
-  private boolean typed;
+  private boolean createsWithDefaultTtl;
   private int begun;
   private int resolved;
   private int races;
@@ -84,12 +84,9 @@ final class UpdateOperation {
     this.seen = seen;
   }
 
-  /**
-   * Starts an update in which {@link Expiry.Keep} gives a new key the bucket's default TTL, and
-   * that fails if it creates siblings without a resolver.
-   */
-  CompletableFuture<UpdateResult> startTyped() {
-    typed = true;
+  /** Starts an update in which {@link Expiry.Keep} gives a new key the bucket's default TTL. */
+  CompletableFuture<UpdateResult> startWithDefaultTtl() {
+    createsWithDefaultTtl = true;
     return start();
   }
 
@@ -150,7 +147,9 @@ final class UpdateOperation {
     if (!(options.expiry().orElse(null) instanceof Expiry.Keep)) {
       return options.expiry();
     }
-    return typed && state instanceof GetResult.Absent ? Optional.empty() : Optional.of(kept(state));
+    return createsWithDefaultTtl && state instanceof GetResult.Absent
+        ? Optional.empty()
+        : Optional.of(kept(state));
   }
 
   /**
@@ -195,7 +194,7 @@ final class UpdateOperation {
     // Back off before merging, so that one of the racing updates can merge the siblings on behalf
     // of the others.
     if (!written.raced()
-        || (resolver.isEmpty() && !typed)
+        || resolver.isEmpty()
         || !pause(() -> resolveSiblings(written.context(), written.dot(), done))) {
       result.complete(done);
     }
@@ -226,10 +225,7 @@ final class UpdateOperation {
   private void resolve(Conflict conflict, Dot written) {
     Optional<Value> value;
     try {
-      value =
-          resolver
-              .orElseThrow(() -> new IllegalStateException("there is no resolver"))
-              .resolve(conflict.versions());
+      value = resolver.orElseThrow().resolve(conflict.versions());
     } catch (RuntimeException thrown) {
       fail(notResolved(thrown, conflict.versions(), conflict.context()));
       return;

@@ -368,8 +368,22 @@ class RealNodeTest {
     error =
         assertThrows(KindredException.class, () -> client.when(Condition.revision(-1)).delete(key));
     assertTrue(error.getMessage().contains("revision"), error::getMessage);
-    Runnable race =
-        () -> numbers.update("unmerged", old -> client.put(key, Value.of("1")).versionsHeld() + 1);
-    assertTrue(assertThrows(ConflictException.class, race::run).applied());
+  }
+
+  @Test
+  void anUpdateWithoutAResolverSucceedsIfItCreatesSiblings() {
+    Key key = Key.of("default", "raced update");
+    assertEquals(
+        2,
+        numbers.update("raced update", old -> client.put(key, Value.of("1")).versionsHeld() + 1));
+    assertThrows(ConflictException.class, () -> numbers.get("raced update"));
+  }
+
+  @Test
+  void aLargeNumberIsADoubleUnlessThatWouldRoundIt() {
+    client.put(
+        Key.of("default", "large"), Value.of("[100000000000000000000,100000000000000000001]"));
+    Object read = client.bucket("default", Object.class).get("large").orElseThrow();
+    assertEquals("[1.0E20, 100000000000000000001]", read.toString());
   }
 }
