@@ -1,6 +1,8 @@
 /**
  * Tests that a killed process never leaves stale Merkle trees on a real disk. For power loss, see
  * test/property/replica-trees.test.ts.
+ *
+ * @module-tag slow
  */
 
 import { spawn } from 'node:child_process';

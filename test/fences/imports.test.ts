@@ -1,4 +1,8 @@
-/** Checks that each rule in `.dependency-cruiser.cjs` reports its planted violation and nothing else. */
+/**
+ * Checks that each rule in `.dependency-cruiser.cjs` reports its planted violation and nothing else.
+ *
+ * @module-tag slow
+ */
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';

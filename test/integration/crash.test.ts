@@ -1,4 +1,8 @@
-/** Kills, pauses and wipes real processes, and corrupts their files. `npm run crash` runs the first two tests at full size. */
+/**
+ * Kills, pauses and wipes real processes, and corrupts their files. `npm run crash` runs the first two tests at full size.
+ *
+ * @module-tag slow
+ */
 
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,22 +20,16 @@ const quorum = ConsistencyLevel.CONSISTENCY_LEVEL_QUORUM;
 const all = ConsistencyLevel.CONSISTENCY_LEVEL_ALL;
 
 for (const engine of ['lsm', 'btree'] as const) {
-  test(`${engine}: loses no acknowledged write when one node and then all nodes are killed under load`, {
-    tags: engine === 'btree' ? ['slow'] : [],
-  }, async () => {
+  test(`${engine}: loses no acknowledged write when one node and then all nodes are killed under load`, async () => {
     await expectCorrect(killRounds(150), { engine, seed });
   });
 
-  test(`${engine}: a node with flipped bits in its files serves no corrupt data, and its peers repair it`, {
-    tags: 'slow',
-  }, async () => {
+  test(`${engine}: a node with flipped bits in its files serves no corrupt data, and its peers repair it`, async () => {
     await expectCorrect(flipRounds({ flips: 8, batchMax: 6 }), { engine, seed });
   });
 }
 
-test('buffered writes survive kill -9 of all nodes', {
-  tags: 'slow',
-}, async () => {
+test('buffered writes survive kill -9 of all nodes', async () => {
   await using cluster = await RealCluster.start();
   await using writers = new CrashWorkload(cluster.nodes, {
     ...workload,
@@ -46,9 +44,7 @@ test('buffered writes survive kill -9 of all nodes', {
   expect(await writers.check(cluster.nodes[1] as RealNode, quorum)).toEqual([]);
 });
 
-test('loses no acknowledged write under load through SIGTERM, a 5 s SIGSTOP and a wiped disk', {
-  tags: 'slow',
-}, async () => {
+test('loses no acknowledged write under load through SIGTERM, a 5 s SIGSTOP and a wiped disk', async () => {
   await using cluster = await RealCluster.start();
   const [first, second, third] = cluster.nodes as readonly [RealNode, RealNode, RealNode];
   await using writers = new CrashWorkload(cluster.nodes, workload);

@@ -1,4 +1,8 @@
-/** `kindred dev` runs client commands at its prompt, and starts again after membership changes. */
+/**
+ * `kindred dev` runs client commands at its prompt, and starts again after membership changes.
+ *
+ * @module-tag slow
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -56,9 +60,7 @@ test('the prompt runs client commands in order, and the folder remembers --secur
   await type(second, `get "ann's cart" -b carts`, /^\{"milk":1\}$/);
 });
 
-test('dev starts again after an interrupted add, and after its founder was removed', {
-  tags: 'slow',
-}, async () => {
+test('dev starts again after an interrupted add, and after its founder was removed', async () => {
   const start = await devFolder(1);
   const first = await start();
   first.say('put greeting hello');

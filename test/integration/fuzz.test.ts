@@ -1,4 +1,8 @@
-/** A short run of the wire fuzzer. `npm run fuzz` runs the full version. */
+/**
+ * A short run of the wire fuzzer. `npm run fuzz` runs the full version.
+ *
+ * @module-tag slow
+ */
 
 import { expect, test } from 'vitest';
 import { fuzzSettings, runFuzz } from '../fuzz/wire-fuzz.ts';

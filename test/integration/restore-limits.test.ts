@@ -1,4 +1,8 @@
-/** A backup restores in full, including data that clients can't see or that exceeds their limits and quotas. */
+/**
+ * A backup restores in full, including data that clients can't see or that exceeds their limits and quotas.
+ *
+ * @module-tag slow
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -98,7 +102,7 @@ test('a field named __proto__ is restored', async () => {
     expect(await run(to, 'export', name, '--format', 'csv')).toContain('""__proto__"":{""count"":""7""}');
 });
 
-test('a record of 18 MB restores into a bucket with one replica', { tags: 'slow' }, async () => {
+test('a record of 18 MB restores into a bucket with one replica', async () => {
   const from = await start(1, { limits: { record_bytes_max: 19_000_000 } });
   const to = await start(1, { limits: { record_bytes_max: 4_000_000 } });
   const key = { key: Buffer.from('document') };

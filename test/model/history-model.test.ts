@@ -1,3 +1,5 @@
+/** @module-tag slow */
+
 import { expect, test } from 'vitest';
 import { runHistoryModel } from './history-model.ts';
 import { type HistoryRules, plantedBugs, realRules } from './history-rules.ts';

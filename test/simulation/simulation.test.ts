@@ -1,4 +1,8 @@
-/** Properties of every simulation run: it is deterministic, operations succeed without faults, and faults have visible effects. */
+/**
+ * Properties of every simulation run: it is deterministic, operations succeed without faults, and faults have visible effects.
+ *
+ * @module-tag slow
+ */
 
 import { expect, test } from 'vitest';
 import type { Attempt, WriteAttempt } from '../checkers/history.ts';
@@ -26,28 +30,22 @@ function calm(plan: SeedPlan): SeedPlan {
   };
 }
 
-test.each([3, 159])(
-  'without faults, every valid operation of seed %i succeeds',
-  { tags: 'slow' },
-  async (seed) => {
-    const { history, violations, crash, counts } = await runSeed(calm(planOf(seed, 'mixed')));
-    expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
-    expect(counts.operations).toBeGreaterThan(400);
-    const failed = history.keys.flatMap(({ attempts }) =>
-      attempts.filter(
-        (attempt) =>
-          attempt.outcome.kind !== 'done' &&
-          !rejections.has(attempt.outcome.code) &&
-          !isGivenUpOnPurpose(attempt),
-      ),
-    );
-    expect(failed).toEqual([]);
-  },
-);
+test.each([3, 159])('without faults, every valid operation of seed %i succeeds', async (seed) => {
+  const { history, violations, crash, counts } = await runSeed(calm(planOf(seed, 'mixed')));
+  expect({ violations, crash }).toEqual({ violations: [], crash: undefined });
+  expect(counts.operations).toBeGreaterThan(400);
+  const failed = history.keys.flatMap(({ attempts }) =>
+    attempts.filter(
+      (attempt) =>
+        attempt.outcome.kind !== 'done' &&
+        !rejections.has(attempt.outcome.code) &&
+        !isGivenUpOnPurpose(attempt),
+    ),
+  );
+  expect(failed).toEqual([]);
+});
 
-test('peers detect a volume that was rolled back to a snapshot, and the node returns with a new replica ID', {
-  tags: 'slow',
-}, async () => {
+test('peers detect a volume that was rolled back to a snapshot, and the node returns with a new replica ID', async () => {
   const plan = calm(planOf(3, 'mixed'));
   const logged: string[] = [];
   const result = await runSeed(

@@ -109,7 +109,7 @@ async function runPhases(planned: readonly Step[], progress: Progress): Promise<
     );
     await Promise.all([
       forEachConcurrently(foreground, jobs[phase], runOne),
-      forEachConcurrently(background, 1, runOne),
+      forEachConcurrently(background, cores, runOne),
     ]);
   }
 }

@@ -133,9 +133,17 @@ export const testGroups: readonly TestGroup[] = [
     phase: 'check',
     gate: 'always',
   },
+  { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/cli/dev/'] },
+  { name: 'history-model', paths: ['test/model/history-model.test.ts'], phase: 'check', gate: ['src/core/'] },
+  {
+    name: 'test-tools',
+    paths: ['test/fences/', 'test/workload/', 'test/simulation/tool/'],
+    phase: 'check',
+    gate: ['.dependency-cruiser.cjs', 'tools/import-fences.ts'],
+  },
   // These groups cover what the simulator replaces.
   { name: 'disks', paths: integration('crash'), gate: 'always' },
-  { name: 'sockets', paths: integration('http-limits', 'tracing'), gate: 'always' },
+  { name: 'sockets', paths: integration('http-limits', 'fuzz', 'tracing'), gate: 'always' },
   { name: 'tls', paths: integration('secure-dev', 'http-tls'), gate: 'always' },
   { name: 'browser', paths: ['test/console/sign-in.test.ts'], gate: 'always' },
   { name: 'server-package', paths: integration('package'), gate: 'always' },
@@ -166,7 +174,7 @@ function testStep({ paths, pattern, needs = [], ...step }: TestGroup): Step {
 
 /** These steps use virtual time. The release run lets them have the CPU time that the clusters spend waiting. */
 const simulations: readonly Omit<Step, 'phase'>[] = [
-  { name: 'planted-bugs', command: npm('simulate:broken', '--jobs', '1') },
+  { name: 'planted-bugs', command: npm('simulate:broken') },
   { name: 'more-seeds', command: seeds(31, 70) },
   { name: 'more-seeds-regions', command: seeds(18, 43, '--profile', 'regions') },
   { name: 'more-seeds-upgrade', command: seeds(9, 32, '--profile', 'upgrade') },

@@ -33,8 +33,7 @@ class LongLivedStore extends KeyvKindred {
 const racesTheClock = /sets a value that expires|should return array values/;
 
 for (const conflictPolicy of ['SIBLINGS', 'LAST_WRITE_WINS', 'LINEARIZABLE'] as const) {
-  const options = { tags: conflictPolicy === 'SIBLINGS' ? [] : ['slow'] };
-  describe(`Keyv's suite in a ${conflictPolicy} bucket`, options, () => {
+  describe(`Keyv's suite in a ${conflictPolicy} bucket`, { tags: 'slow' }, () => {
     const bucket = conflictPolicy.toLowerCase();
     // Some tests don't await their writes. A new prefix keeps those writes away from the next test.
     let finished = 0;

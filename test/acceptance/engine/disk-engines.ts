@@ -39,6 +39,7 @@ export const diskEngines: readonly DiskEngine[] = [
     open: openEngine,
     isCommitPage: (file, offset) => file.endsWith('data.mdb') && offset < 2 * btreePageBytes,
     mayCrashOnBadBlock: true,
+    tags: ['slow'],
   },
 ];
 

@@ -1,4 +1,8 @@
-/** Retries of linearizable writes whose request IDs are no longer in the key's record. */
+/**
+ * Retries of linearizable writes whose request IDs are no longer in the key's record.
+ *
+ * @module-tag slow
+ */
 
 import { expect, test } from 'vitest';
 import { requestsMax } from '../../../src/core/linearizable/applied-requests.ts';
@@ -16,7 +20,6 @@ const replayed = { report: { replayed: true } };
 const applied = { report: { replayed: false } };
 /** A node that has missed writes doesn't catch up with these settings. */
 const rareExchanges = { settings: { anti_entropy: { interval_ms: 600_000 } } };
-const slow = { tags: 'slow' };
 let cluster: SimulatedCluster;
 let writes: number;
 
@@ -95,7 +98,7 @@ test('a retried increment of a busy counter counts once', async () => {
   expect(await Promise.all(['a', 'b', 'late'].map(add))).toMatchObject([applied, applied, replayed]);
 });
 
-test('retries keep working after every node has missed writes and lost power', slow, async () => {
+test('retries keep working after every node has missed writes and lost power', async () => {
   await start();
   for (const node of nodes) {
     await setDown(node);
@@ -114,7 +117,7 @@ test('retries keep working after every node has missed writes and lost power', s
   await evict();
 });
 
-test('prompt retries succeed if each node stops before the previous one has caught up', slow, async () => {
+test('prompt retries succeed if each node stops before the previous one has caught up', async () => {
   await start(rareExchanges);
   await evict();
   for (const node of [...nodes, ...nodes]) {
@@ -152,7 +155,6 @@ test.for([1, 32, 40])(
 
 test.for(['an idle', 'a busy'])(
   'retries keep working after all replicas of %s key have moved',
-  slow,
   async (kind) => {
     await start();
     // No single replica has the whole history.
@@ -179,7 +181,7 @@ test.for(['an idle', 'a busy'])(
   },
 );
 
-test('prompt retries succeed after all replicas have moved off 0.3.0 nodes', slow, async () => {
+test('prompt retries succeed after all replicas have moved off 0.3.0 nodes', async () => {
   await start({ program: await releasedProgram(releaseCommits['0.3.0']) });
   await evict();
   await replaceAll();
@@ -251,7 +253,7 @@ test('a recreated bucket does not replay the requests of the deleted one', async
   expect(await put('again')).toMatchObject(applied);
 });
 
-test('prompt retries succeed throughout a rolling upgrade from 0.3.0', slow, async () => {
+test('prompt retries succeed throughout a rolling upgrade from 0.3.0', async () => {
   await start({ program: await releasedProgram(releaseCommits['0.3.0']) });
   await evict();
   for (const node of nodes.toReversed()) {

@@ -1,4 +1,8 @@
-/** A write crosses the WAN once, to a relay in each region. Anti-entropy is off, so only the write path or a hint moves a record. */
+/**
+ * A write crosses the WAN once, to a relay in each region. Anti-entropy is off, so only the write path or a hint moves a record.
+ *
+ * @module-tag slow
+ */
 
 import { expect, test } from 'vitest';
 import { decodeRecord } from '../../../src/core/causality/record-codec.ts';

@@ -1,4 +1,8 @@
-/** Linearizable buckets and restarts in a 2+2+1 cluster. Time is virtual, so a request's duration counts its round trips. */
+/**
+ * Linearizable buckets and restarts in a 2+2+1 cluster. Time is virtual, so a request's duration counts its round trips.
+ *
+ * @module-tag slow
+ */
 
 import { beforeEach, expect, test } from 'vitest';
 import { clusterId } from '../world/node-config.ts';
@@ -105,7 +109,7 @@ test.each(['us1', 'us2'])('the other replica in the leader region leads after %s
   expect(await terms(['za', 'ap', 'eu'])).toEqual([expect.stringContaining('us')]);
 });
 
-test('values and ballots survive when the number of copies changes', { tags: 'slow' }, async () => {
+test('values and ballots survive when the number of copies changes', async () => {
   let before = await put('us2');
   for (const [regions, leader] of [
     [{ eu: 1 }, 'eu'],
@@ -121,7 +125,7 @@ test('values and ballots survive when the number of copies changes', { tags: 'sl
   }
 });
 
-test('after the leader region is removed as lost, the largest region leads', { tags: 'slow' }, async () => {
+test('after the leader region is removed as lost, the largest region leads', async () => {
   const before = await put('us2');
   await cluster.powerOff('us');
   await cluster.change('eu1', { removeRegions: ['us'], regionsLost: true, confirm: clusterId });

@@ -1,4 +1,8 @@
-/** Tests validation, exit codes and Ctrl-C by running `npm run simulate` as a process. */
+/**
+ * Tests validation, exit codes and Ctrl-C by running `npm run simulate` as a process.
+ *
+ * @module-tag slow
+ */
 
 import { spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -56,16 +60,14 @@ test.each<[flags: string, problem: RegExp]>([
   expect({ code, stdout }).toEqual({ code: 2, stdout: '' });
 });
 
-test('shrinking a passing plan prints a notice and writes nothing', { tags: 'slow' }, async () => {
+test('shrinking a passing plan prints a notice and writes nothing', async () => {
   const { code, stdout } = await simulate(['--seed', '1', '--shrink', '--out', 'small.json']);
   expect(stdout).toContain('The plan passed, so there is nothing to shrink. No file was written.');
   expect(code).toBe(0);
   expect(existsSync(join(folder, 'small.json'))).toBe(false);
 });
 
-test('Ctrl-C during a search writes the smallest plan so far and exits with 130', {
-  tags: 'slow',
-}, async () => {
+test('Ctrl-C during a search writes the smallest plan so far and exits with 130', async () => {
   const flags = ['--seed', '1', '--broken', 'quorum-of-one-less', '--shrink', '--out', 'least.json'];
   const { code, stderr } = await simulate(flags, /shrinking/);
   expect(stderr).toContain('stopping with the smallest plan so far');
