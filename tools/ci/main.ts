@@ -9,7 +9,14 @@ import { changedFiles, currentCommit, saveBaseline } from './baseline.ts';
 import { logOf, runStep } from './run-step.ts';
 import { gateSteps, installSteps, namedSteps } from './select-steps.ts';
 import { type Phase, phases, type Step, steps } from './steps.ts';
-import { resultLine, type StepResult, slowestFiles, testsNeverRun, totalsLine } from './summary.ts';
+import {
+  passedFiles,
+  resultLine,
+  type StepResult,
+  slowestFiles,
+  testsNeverRun,
+  totalsLine,
+} from './summary.ts';
 
 /** What `--resume` needs to know about the latest run. */
 interface Progress {
@@ -43,7 +50,7 @@ const program: Command = new Command(script)
   )
   .argument('[step...]', 'run only these steps')
   .option('--list', 'print the steps instead of running them')
-  .option('--resume', 'continue the latest run, without the steps that have passed')
+  .option('--resume', 'continue the latest run, without the steps and test files that have passed')
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse(args, { from: 'user' });
 const { list = false, resume = false } = program.opts<{ list?: boolean; resume?: boolean }>();
@@ -96,7 +103,8 @@ async function run(chosen: readonly Step[]): Promise<number> {
 async function runPhases(planned: readonly Step[], progress: Progress): Promise<void> {
   const runOne = async (step: Step): Promise<void> => {
     if (interruption.signal.aborted) return;
-    const result = await runStep(step, folder, interruption.signal);
+    const earlier = resume ? progress.results[step.name] : undefined;
+    const result = await runStep(step, folder, interruption.signal, earlier && passedFiles(earlier));
     if (interruption.signal.aborted) return;
     progress.results[step.name] = result;
     writeFileSync(progressFile, JSON.stringify(progress));

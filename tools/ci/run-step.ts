@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { root } from '../command.ts';
 import type { Step } from './steps.ts';
 import type { StepResult, TestFile } from './summary.ts';
@@ -14,12 +14,19 @@ export function logOf(step: Pick<Step, 'name'>, folder: string): string {
   return join(folder, `${step.name}.log`);
 }
 
-export async function runStep(step: Step, folder: string, signal: AbortSignal): Promise<StepResult> {
+/** `passed` has the test files that passed in an earlier attempt. They are reported, but don't run again. */
+export async function runStep(
+  step: Step,
+  folder: string,
+  signal: AbortSignal,
+  passed: readonly TestFile[] = [],
+): Promise<StepResult> {
   const report = join(folder, `${step.name}.tests.json`);
   rmSync(report, { force: true });
   const reporters = ['--reporter=default', '--reporter=json', `--outputFile.json=${report}`];
   const command = [...(step.isBackground ? ['nice', '-n', '3'] : []), ...step.command];
-  if (step.isVitest) command.push(...reporters);
+  if (step.isVitest)
+    command.push(...reporters, ...passed.map(({ name }) => `--exclude=${relative(root, name)}`));
 
   const startedMs = performance.now();
   const log = openSync(logOf(step, folder), 'w');
@@ -40,7 +47,7 @@ export async function runStep(step: Step, folder: string, signal: AbortSignal): 
   const hasTests = files.some((file) => file.assertionResults.some(({ status }) => status === 'passed'));
   const isEmpty = step.isVitest === true && !hasTests;
   if (isEmpty) appendFileSync(logOf(step, folder), '\nNo test passed in this step.\n');
-  return { name: step.name, hasPassed: exitCode === 0 && !isEmpty, seconds, files };
+  return { name: step.name, hasPassed: exitCode === 0 && !isEmpty, seconds, files: [...passed, ...files] };
 }
 
 function readReport(path: string): readonly TestFile[] {

@@ -1,11 +1,12 @@
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { root } from '../command.ts';
-import { type StepResult, testsNeverRun, totalsLine } from './summary.ts';
+import { passedFiles, type StepResult, testsNeverRun, totalsLine } from './summary.ts';
 
 function step(hasPassed: boolean, ...statuses: readonly string[]): StepResult {
   const assertionResults = statuses.map((status, index) => ({ status, fullName: `test ${index}` }));
-  const file = { name: join(root, 'a.test.ts'), startTime: 0, endTime: 0, assertionResults };
+  const status = statuses.includes('failed') ? 'failed' : 'passed';
+  const file = { name: join(root, 'a.test.ts'), status, startTime: 0, endTime: 0, assertionResults };
   return { name: 'step', hasPassed, seconds: 0, files: [file] };
 }
 
@@ -16,6 +17,13 @@ test.each([
   ['failed steps without tests', [step(false), step(false)], '0 passed, 2 failed'],
 ])('counts %s', (_, results, line) => {
   expect(totalsLine(results)).toBe(line);
+});
+
+test('a second attempt skips the files that passed, unless no file explains the failure', () => {
+  const unexplained = step(false, 'passed');
+  const files = [...unexplained.files, ...step(false, 'failed').files];
+  expect(passedFiles({ ...unexplained, files })).toEqual(unexplained.files);
+  expect(passedFiles(unexplained)).toEqual([]);
 });
 
 test('reports a test only if every step skipped it', () => {

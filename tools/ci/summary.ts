@@ -5,6 +5,7 @@ import { root } from '../command.ts';
 /** One file in Vitest's JSON report. */
 export interface TestFile {
   readonly name: string;
+  readonly status: string;
   /** The start of the file's first test and the end of its last test, in milliseconds. */
   readonly startTime: number;
   readonly endTime: number;
@@ -49,6 +50,12 @@ export function testsNeverRun(results: readonly StepResult[]): string[] {
     }
   }
   return [...listed].filter((test) => !executed.has(test));
+}
+
+/** Returns the files that a second attempt can skip. If no file failed, the error's source is unknown, so all of them must run again. */
+export function passedFiles({ files }: StepResult): TestFile[] {
+  const passed = files.filter(({ status }) => status === 'passed');
+  return passed.length < files.length ? passed : [];
 }
 
 export function slowestFiles(results: readonly StepResult[]): string[] {
