@@ -44,12 +44,15 @@ test('region wait reports what the barrier has proven', async () => {
     out: 'us has every write that was acknowledged before the barrier started; buckets without copies in us: patients\n',
     err: '',
   });
-  expect(JSON.parse(await output('region wait us --json'))).toMatchObject({
-    region: 'us',
-    done: true,
-    error: null,
-    counters: { members_total: 6, members_drained: 6, nodes_total: 2, nodes_synced: 2, restarts: 0 },
-  });
+  // A new cluster can need several maps to list all of its voting stores, and each new map restarts a barrier.
+  await expect
+    .poll(async () => JSON.parse(await output('region wait us --json')))
+    .toMatchObject({
+      region: 'us',
+      done: true,
+      error: null,
+      counters: { members_total: 6, members_drained: 6, nodes_total: 2, nodes_synced: 2, restarts: 0 },
+    });
 });
 
 test.each([
