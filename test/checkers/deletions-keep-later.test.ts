@@ -12,3 +12,12 @@ test('a range deletion may remove earlier writes but not later ones', () => {
   kept.read('new', [1], kept.least('new'), 31);
   expect(kept.violations).toMatchObject([{ checker: 'deletions-keep-later', key: 'new', atMs: 31 }]);
 });
+
+test('a deletion that starts during a read may remove the value', () => {
+  const kept = new KeptValues('default');
+  kept.acknowledged('k', { number: 1, invokedMicros: 10_000 });
+  const least = kept.least('k');
+  kept.deletes(20_000);
+  kept.read('k', [], least, 30);
+  expect(kept.violations).toEqual([]);
+});

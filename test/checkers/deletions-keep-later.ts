@@ -45,6 +45,8 @@ export class KeptValues {
 
   /** Checks the values that a read returned against the result of `least` from before the read. */
   read(key: string, numbers: readonly number[], least: number | undefined, atMs: number): void {
+    // A deletion that started during the read may have removed the value.
+    if (this.least(key) === undefined) return;
     if (least === undefined || numbers.some((number) => number >= least)) return;
     const message = `value ${least} was written after the deletion started, but is missing`;
     this.violations.push({
