@@ -73,7 +73,11 @@ const bugs: readonly Omit<BrokenVersion, 'profile'>[] = [
     bug: 'a leader exposes a state that a majority may not have',
     repeats: 'dirty reads: a returned value disappears after an election',
     patches: [
-      { file: agreement, was: 'while (key.committed < state.stamp) {', becomes: 'while (state.stamp < 0) {' },
+      {
+        file: agreement,
+        was: 'while (key.committed < state.stamp) {',
+        becomes: 'key.committed = Math.max(key.committed, state.stamp); while (state.stamp < 0) {',
+      },
     ],
   },
   {
