@@ -51,7 +51,8 @@ test('new replicas fill through anti-entropy under a shared map, and inherit the
     } as const;
     await cluster.until(() => made.replica.prepare() === undefined);
     const options = { sync: false, forgetCorrupt: false };
-    await cluster.wait(made.replica.coordinate(made.records.place(key), intent, options).stored);
+    const { stored } = made.replica.coordinate(made.records.place(key), intent, options);
+    await cluster.wait(Promise.resolve(stored));
   }
   const holds = ({ records }: NodeParts): number =>
     keys.filter((key) => records.readStored(key).kind === 'found').length;
@@ -63,8 +64,8 @@ test('new replicas fill through anti-entropy under a shared map, and inherit the
     .find((id) => !first.layout.placementFor(stableOwnerClass(3)).isReplica(id, first.layout.self.id));
   if (gained === undefined)
     throw new Error('the first node already replicates every partition of the last node');
-  const stored = last.store.tombstones.raiseCollected(gained, { mark: 1, diedMicros: 1_000 });
-  await cluster.wait(Promise.resolve(stored));
+  const raised = last.store.tombstones.raiseCollected(gained, { mark: 1, diedMicros: 1_000 });
+  await cluster.wait(Promise.resolve(raised));
 
   adopt(first, 'copy');
   await cluster.until(() => first.trees.ready(3));
