@@ -1,4 +1,8 @@
-/** Checks the laws listed at the top of `src/core/layout/placement.ts` on random layouts. */
+/**
+ * Checks the laws listed at the top of `src/core/layout/placement.ts` on random layouts.
+ *
+ * @module-tag slow
+ */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';

@@ -133,8 +133,13 @@ export const testGroups: readonly TestGroup[] = [
     phase: 'check',
     gate: 'always',
   },
+  {
+    name: 'lock-command',
+    paths: ['src/cli/commands/lock.test.ts', 'src/cli/lock/'],
+    gate: ['src/cli/', 'clients/typescript/src/'],
+  },
   { name: 'dev-cluster', paths: integration('dev-restart'), gate: ['src/cli/dev/'] },
-  { name: 'history-model', paths: ['test/model/history-model.test.ts'], phase: 'check', gate: ['src/core/'] },
+  { name: 'core', paths: ['test/model/', 'test/property/'], phase: 'check', gate: ['src/core/'] },
   {
     name: 'test-tools',
     paths: ['test/fences/', 'test/workload/', 'test/simulation/tool/'],

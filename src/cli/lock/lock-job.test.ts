@@ -1,4 +1,8 @@
-/** Sends real signals to a `kindred lock` process, and checks that its job doesn't outlive the lock. */
+/**
+ * Sends real signals to a `kindred lock` process, and checks that its job doesn't outlive the lock.
+ *
+ * @module-tag slow
+ */
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
