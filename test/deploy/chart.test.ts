@@ -1,4 +1,8 @@
-/** Checks that the Helm chart renders consistent manifests and a configuration that nodes accept. */
+/**
+ * Checks that the Helm chart renders consistent manifests and a configuration that nodes accept.
+ *
+ * @module-tag slow
+ */
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,3 +1,5 @@
+/** @module-tag slow */
+
 import { expect, test } from 'vitest';
 import { runCollectionModel } from './collection-model.ts';
 import { type CollectionRules, plantedBugs, realRules } from './collection-rules.ts';

@@ -1,4 +1,8 @@
-/** Checks that src/core/cluster-map/paxos stays safe despite message, process and disk faults. */
+/**
+ * Checks that src/core/cluster-map/paxos stays safe despite message, process and disk faults.
+ *
+ * @module-tag slow
+ */
 
 import { expect, test } from 'vitest';
 import { VotingCluster, type VotingOptions } from '../support/clusters/voting-cluster.ts';

@@ -1,4 +1,8 @@
-/** Checks the laws listed at the top of `src/core/repair/merkle-tree.ts` against a reference that hashes sets with bigints. */
+/**
+ * Checks the laws listed at the top of `src/core/repair/merkle-tree.ts` against a reference that hashes sets with bigints.
+ *
+ * @module-tag slow
+ */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';

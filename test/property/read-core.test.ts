@@ -1,4 +1,8 @@
-/** Checks that the read core keeps its guarantees for any order of responses, failures and repairs. */
+/**
+ * Checks that the read core keeps its guarantees for any order of responses, failures and repairs.
+ *
+ * @module-tag slow
+ */
 
 import fc from 'fast-check';
 import { expect, test } from 'vitest';

@@ -1,4 +1,8 @@
-/** Checks the laws of records over histories of writes, retries, messages and data loss. */
+/**
+ * Checks the laws of records over histories of writes, retries, messages and data loss.
+ *
+ * @module-tag slow
+ */
 
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';

@@ -1,3 +1,5 @@
+/** @module-tag slow */
+
 import { expect, test } from 'vitest';
 import { type GrowingBug, growingBugs } from './growing-bugs.ts';
 import { runGrowingModel } from './growing-model.ts';

@@ -1,3 +1,5 @@
+/** @module-tag slow */
+
 import { expect, test } from 'vitest';
 import { type WatchBug, watchBugs } from './watch-bugs.ts';
 import { runWatchModel } from './watch-model.ts';
