@@ -54,6 +54,20 @@ test('kills the first node under load, and shows suspicion, hints, recovery and 
   await seeEvent(/You killed n1/);
 });
 
+test('slows a disk under load, and the overview names the node while no request fails', async () => {
+  await button('50/s').click();
+  await button('Slow n2').click();
+  await tab.page.getByRole('img', { name: 'n2: Slow disk' }).waitFor();
+  await tab.page.getByRole('link', { name: 'Overview' }).click();
+  await seeText(/disk.* slow|slow disk/);
+  await tab.page.getByRole('link', { name: 'Playground' }).click();
+  await button('Resume n2').click();
+  await tab.page.getByRole('img', { name: 'n2: Running' }).waitFor();
+  await button('Off').click();
+  const { succeeded, failed } = (await cluster.state()).load;
+  expect([succeeded > 0, failed]).toEqual([true, 0]);
+});
+
 test('explains earlier failures, and no longer shows them in red', async () => {
   const state = await cluster.state();
   const load = {

@@ -34,6 +34,11 @@ export function durationText(duration: Duration | number): string {
   return plural(Math.round(seconds / 86_400), 'day');
 }
 
+/** Returns the local time as in "17:05:09". It avoids `Intl.DateTimeFormat`, which takes long to load its time zone data. */
+export function clockText(ms: number): string {
+  return new Date(ms).toTimeString().slice(0, 8);
+}
+
 /** Joins names as in "n1, n2 and n3". */
 export function listText(names: readonly string[]): string {
   return names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;

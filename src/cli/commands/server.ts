@@ -42,7 +42,7 @@ export function addServerCommand(program: Command, context: CommandContext): voi
     .option('--print-agreement', 'print the settings that all nodes must share as canonical JSON and exit')
     .addOption(new Option('--exit-with-parent', 'stop when the IPC channel to the parent closes').hideHelp())
     .addOption(
-      new Option('--dev-links', 'let the parent, kindred dev, cut the links to other nodes').hideHelp(),
+      new Option('--dev-links', 'let the parent, kindred dev, cut links and slow the disk').hideHelp(),
     );
   command.action(
     async (
@@ -147,6 +147,7 @@ async function runNode(
       {
         ...overrides,
         ...links,
+        ...(links.wrapNetwork && { openEngine: (await import('../dev/slow-disk.ts')).openSlowableEngine }),
         log,
         tracer: tracing?.tracer,
         processMetrics: true,

@@ -4,6 +4,7 @@
  */
 
 import { type FrameStream, type Listener, type Network, NetworkError } from '../../env/network.ts';
+import type { DiskMessage } from './slow-disk.ts';
 
 /** The IPC message that describes a node's links. Each message replaces the previous one, and the node echoes it. */
 export interface LinksMessage {
@@ -53,7 +54,8 @@ export function linksFromParent(): Promise<{ readonly wrapNetwork: (network: Net
   const links = new PeerLinks();
   const overrides = { wrapNetwork: (network: Network): Network => links.wrap(network) };
   return new Promise((resolve) => {
-    process.on('message', (message: LinksMessage) => {
+    process.on('message', (message: LinksMessage | DiskMessage) => {
+      if (!('cutPorts' in message)) return;
       links.update(message);
       // If the parent is gone, the node stops because of `--exit-with-parent`.
       process.send?.(message, () => {});

@@ -16,6 +16,7 @@ import type { Timeline } from './playground/timeline.ts';
 
 /** How long to wait for a node to stop before killing it. */
 export const STOP_MS = 10_000;
+const SLOW_SYNC_MS = 500;
 
 export interface DevActionParts {
   readonly cluster: DevCluster;
@@ -136,8 +137,16 @@ export class DevActions {
         await cluster.pause(node);
         record('paused');
         return say(`${node} is paused; to continue it, type: resume ${node}`);
+      case 'slow':
+        if (state !== 'ready')
+          throw new UsageError(`${node} is ${state}, and only a running node can be slowed`);
+        cluster.delaySyncs(node, SLOW_SYNC_MS);
+        record('slowed the disk of');
+        return say(`each fsync of ${node} takes ${SLOW_SYNC_MS}ms longer; to end that, type: resume ${node}`);
       case 'resume':
-        if (state !== 'paused') throw new UsageError(`${node} is not paused`);
+        if (state !== 'paused' && !cluster.hasSlowDisk(node))
+          throw new UsageError(`${node} is not paused or slow`);
+        cluster.delaySyncs(node, 0);
         cluster.resume(node);
         record('resumed');
         return say(`${node} has resumed`);

@@ -9,6 +9,7 @@ import { connect } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { NodePorts } from './port-plan.ts';
+import type { DiskMessage } from './slow-disk.ts';
 
 export interface DevNode extends NodePorts {
   /** Arguments after `main.ts`. */
@@ -30,6 +31,7 @@ interface Running {
   readonly ended: Promise<string>;
   asked: boolean;
   ready: boolean;
+  hasSlowDisk?: boolean;
   /** Set while the node is paused. */
   watchdog?: ChildProcess | undefined;
 }
@@ -187,6 +189,17 @@ export class DevCluster {
     run.process.kill('SIGCONT');
     run.watchdog.kill('SIGKILL');
     run.watchdog = undefined;
+  }
+
+  hasSlowDisk(id: string): boolean {
+    return this.running.get(id)?.hasSlowDisk === true;
+  }
+
+  /** Delays each of a node's synced writes until the node exits, or until the delay is set to 0. */
+  delaySyncs(id: string, syncDelayMs: number): void {
+    const run = this.running.get(id);
+    if (run !== undefined) run.hasSlowDisk = syncDelayMs > 0;
+    this.notify(id, { syncDelayMs } satisfies DiskMessage);
   }
 
   /** Stops a node gracefully, and kills it if that takes longer than `withinMs`. Returns how it exited. */

@@ -16,7 +16,8 @@ import { parseDelayMs } from './region-flags.ts';
 
 export const COMMAND_HELP =
   'kill n2 (like kill -9), stop n2, start n2, add, remove n2, replace n2, status, quit';
-export const EXPERIMENT_HELP = 'pause n2, resume n2, cut n3, cut n1 n2, heal, load 20, load off, conflict';
+export const EXPERIMENT_HELP =
+  'pause n2, slow n2, resume n2, cut n3, cut n1 n2, heal, load 20, load off, conflict';
 export const CLIENT_HELP = `put greeting "hello world", get greeting, delete greeting, scan --values, help`;
 
 /** Returns no lines unless the cluster has several regions. */

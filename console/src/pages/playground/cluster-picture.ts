@@ -48,10 +48,12 @@ function isCutOff({ nodes, sides }: Cluster, id: string): boolean {
 }
 
 export function statusOf(cluster: Cluster, id: string): NodeStatus {
-  switch (cluster.nodes.find((node) => node.id === id)?.process) {
+  const node = cluster.nodes.find((one) => one.id === id);
+  switch (node?.process) {
     case 'ready':
-      return isCutOff(cluster, id)
-        ? { label: 'Cut off', tone: 'warning' }
+      if (isCutOff(cluster, id)) return { label: 'Cut off', tone: 'warning' };
+      return node.hasSlowDisk
+        ? { label: 'Slow disk', tone: 'warning' }
         : { label: 'Running', tone: 'success' };
     case 'starting':
       return { label: 'Starting', tone: 'accent' };

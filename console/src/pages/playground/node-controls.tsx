@@ -1,4 +1,4 @@
-import { Pause, Play, Power, Scissors, Trash2, Zap } from 'lucide-react';
+import { Pause, Play, Power, Scissors, Snail, Trash2, Zap } from 'lucide-react';
 import { Fragment, type ReactElement, useState } from 'react';
 import { listText, plural } from '../../text/format.ts';
 import { byRegion } from '../../text/regions.ts';
@@ -81,12 +81,12 @@ function NodeRow({
       title: 'Shut down gracefully',
       isOff: isDown || process === 'stopping',
     } as const,
-    process === 'paused'
+    process === 'paused' || node.hasSlowDisk
       ? ({
           kind: 'resume',
           label: 'Resume',
           icon: Play,
-          title: 'Continue the process',
+          title: 'Continue at full speed',
           isOff: false,
         } as const)
       : ({
@@ -96,6 +96,13 @@ function NodeRow({
           title: 'Freeze the process',
           isOff: process !== 'ready',
         } as const),
+    {
+      kind: 'slow',
+      label: 'Slow',
+      icon: Snail,
+      title: 'Make each fsync take half a second',
+      isOff: process !== 'ready' || node.hasSlowDisk,
+    } as const,
   ];
   return (
     <li>

@@ -17,6 +17,7 @@ import type { ReactElement } from 'react';
 import { Link } from 'wouter';
 import { sentence } from '../../api/failure.ts';
 import { keyLink } from '../../shell/links.ts';
+import { clockText } from '../../text/format.ts';
 import type { Tone } from '../../ui/badge.tsx';
 import { Card, ScrollArea } from '../../ui/page.tsx';
 import { Empty } from '../../ui/states.tsx';
@@ -31,7 +32,8 @@ const looks: Readonly<Record<TimelineEvent['kind'], Look>> = {
   stop: yours('The node finishes its requests and closes its connections.'),
   start: yours('The node opens its data directory and reconnects to its peers.'),
   pause: yours('The process is frozen, so its peers can detect the problem only from its silence.'),
-  resume: yours('The node continues where it stopped, and refutes the report of its failure.'),
+  slow: yours('The other replicas make each write durable, so requests do not wait for this disk.'),
+  resume: yours('The node continues at full speed, and refutes any report of its failure.'),
   cut: yours('No traffic passes between the two sides, but clients can reach both.'),
   heal: yours('The nodes reconnect and exchange the writes that they missed.'),
   delay: yours('Requests at local levels do not wait for this round trip.'),
@@ -66,8 +68,6 @@ const looks: Readonly<Record<TimelineEvent['kind'], Look>> = {
   exit: [TriangleAlert, 'danger', 'Its last log lines in the terminal may show why.'],
   error: [TriangleAlert, 'danger', 'The action did not finish. The terminal has the details.'],
 };
-
-const clock = new Intl.DateTimeFormat('en-US', { timeStyle: 'medium', hourCycle: 'h23' });
 
 export function linkTo(page: 'key' | 'conflicts', key: string): string {
   return keyLink(page, { bucket: 'default', key: new TextEncoder().encode(key) });
@@ -111,7 +111,7 @@ function EventItem({
       <Icon aria-hidden size={14} />
       <strong>{event.kind === 'error' ? sentence(event.text) : event.text}</strong>
       <time className="muted" dateTime={new Date(event.atMs).toISOString()}>
-        {clock.format(event.atMs)}
+        {clockText(event.atMs)}
       </time>
       {!isRepeated && <p className="muted">{explanation}</p>}
       {key !== undefined && (

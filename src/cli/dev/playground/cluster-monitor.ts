@@ -62,6 +62,7 @@ export class ClusterMonitor {
       const node = {
         id,
         process,
+        hasSlowDisk: cluster.hasSlowDisk(id),
         region: regions.of(id),
         cutFrom: cluster.ids.filter((other) => cuts.isCut(id, other)),
       };

@@ -1,6 +1,15 @@
 /** The messages of the Playground's control API. The console imports this file too, so it must not import anything. */
 
-export const NODE_ACTIONS = ['kill', 'stop', 'start', 'pause', 'resume', 'remove', 'replace'] as const;
+export const NODE_ACTIONS = [
+  'kill',
+  'stop',
+  'start',
+  'pause',
+  'slow',
+  'resume',
+  'remove',
+  'replace',
+] as const;
 /** The highest load, in requests per second. */
 export const LOAD_RATE_MAX = 500;
 /**
@@ -62,6 +71,7 @@ export interface TimelineEvent {
 export interface PlaygroundNode {
   readonly id: string;
   readonly process: 'starting' | 'ready' | 'paused' | 'stopping' | 'stopped';
+  readonly hasSlowDisk: boolean;
   readonly region?: string | undefined;
   /** The nodes that this node can't reach because of a cut. */
   readonly cutFrom: readonly string[];
