@@ -65,6 +65,8 @@ export function useBuckets(): UseQueryResult<readonly Bucket[]> {
       } while (pageToken !== '');
       return all;
     },
+    // The parts of a page mount one after another, and each would fetch the list again.
+    staleTime: 1000,
     refetchInterval: 10_000,
   });
 }

@@ -7,10 +7,12 @@ import type { Version } from '../gen/kindred/v1/types_pb.ts';
 import { utf8Of } from './bytes.ts';
 import { sizeText } from './format.ts';
 
-const time = new Intl.DateTimeFormat('en-US', { dateStyle: 'medium', timeStyle: 'medium' });
+const timeStyles: Intl.DateTimeFormatOptions = { dateStyle: 'medium', timeStyle: 'medium' };
 
 export function timeText(timestamp: Timestamp | undefined): string {
-  return timestamp === undefined ? 'an unknown time' : time.format(timestampDate(timestamp));
+  return timestamp === undefined
+    ? 'an unknown time'
+    : timestampDate(timestamp).toLocaleString('en-US', timeStyles);
 }
 
 export function microsOf(timestamp: Timestamp | undefined): number {

@@ -80,8 +80,6 @@ function onThemeChange(listener: () => void): () => void {
   };
 }
 
-const clock = new Intl.DateTimeFormat('en-US', { timeStyle: 'medium', hourCycle: 'h23' });
-
 function optionsOf(spec: ChartSpec, element: HTMLElement, onHover: (index?: number) => void): UPlot.Options {
   // A canvas doesn't understand var() or light-dark(), so the element resolves the colors on each draw.
   const paint = (color: string) => (): string => {
@@ -117,7 +115,7 @@ function optionsOf(spec: ChartSpec, element: HTMLElement, onHover: (index?: numb
         // A label at the right edge would be cut off.
         values: (plot, times) =>
           times.map((time) =>
-            plot.valToPos(time, 'x') > plot.over.clientWidth - 22 ? '' : clock.format(1000 * time),
+            plot.valToPos(time, 'x') > plot.over.clientWidth - 22 ? '' : clockText(1000 * time),
           ),
       },
       {
