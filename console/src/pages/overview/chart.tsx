@@ -3,6 +3,7 @@
 import { type ReactElement, useEffect, useRef, useState } from 'react';
 import UPlot from 'uplot';
 import 'uplot/dist/uPlot.min.css';
+import { clockText } from '../../text/format.ts';
 import type { Point } from './traffic.ts';
 
 export interface ChartSpec {
