@@ -56,7 +56,7 @@ test('kills the first node under load, and shows suspicion, hints, recovery and 
 
 test('slows a disk under load, and the overview names the node while no request fails', async () => {
   await button('50/s').click();
-  await button('Slow n2').click();
+  await button('Slow the disk of n2').click();
   await tab.page.getByRole('img', { name: 'n2: Slow disk' }).waitFor();
   await tab.page.getByRole('link', { name: 'Overview' }).click();
   await seeText(/disk.* slow|slow disk/);

@@ -96,13 +96,6 @@ function NodeRow({
           title: 'Freeze the process',
           isOff: process !== 'ready',
         } as const),
-    {
-      kind: 'slow',
-      label: 'Slow',
-      icon: Snail,
-      title: 'Make each fsync take half a second',
-      isOff: process !== 'ready' || node.hasSlowDisk,
-    } as const,
   ];
   return (
     <li>
@@ -136,6 +129,12 @@ function NodeRow({
         >
           Cut
         </Button>
+        <IconButton
+          icon={Snail}
+          label={`Slow the disk of ${id}`}
+          disabled={process !== 'ready' || node.hasSlowDisk}
+          onClick={() => act({ kind: 'slow', node: id })}
+        />
         <IconButton
           icon={Trash2}
           label={`Remove ${id}`}
