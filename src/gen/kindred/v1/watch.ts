@@ -50,7 +50,15 @@ export interface WatchRequest {
    * only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
    * Default: `Bucket.default_read`.
    */
-  consistency?: ConsistencyLevel | undefined;
+  consistency?:
+    | ConsistencyLevel
+    | undefined;
+  /**
+   * Whether to send `STATE_ABSENT` as soon as a watched key expires or its lease ends. This option requires
+   * `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
+   * all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
+   */
+  reportExpiry?: boolean | undefined;
 }
 
 /** A group of changes, or a heartbeat. */
@@ -87,6 +95,11 @@ export interface WatchResponse {
    * too old, the resumed watch starts with a gap.
    */
   resumeToken: Uint8Array;
+  /**
+   * Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+   * older than release 0.4.0 ignore that option and leave this field unset.
+   */
+  reportExpiry?: boolean | undefined;
 }
 
 /** A change to one key. */
@@ -117,6 +130,7 @@ function createBaseWatchRequest(): WatchRequest {
     includeCurrent: false,
     omitData: false,
     consistency: undefined,
+    reportExpiry: undefined,
   };
 }
 
@@ -141,6 +155,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.consistency !== undefined) {
       writer.uint32(48).int32(message.consistency);
+    }
+    if (message.reportExpiry !== undefined) {
+      writer.uint32(56).bool(message.reportExpiry);
     }
     return writer;
   },
@@ -206,6 +223,14 @@ export const WatchRequest: MessageFns<WatchRequest> = {
             message.consistency = reader.int32() as any;
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.reportExpiry = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -241,6 +266,11 @@ export const WatchRequest: MessageFns<WatchRequest> = {
         ? globalThis.Boolean(object.omit_data)
         : false,
       consistency: isSet(object.consistency) ? consistencyLevelFromJSON(object.consistency) : undefined,
+      reportExpiry: isSet(object.reportExpiry)
+        ? globalThis.Boolean(object.reportExpiry)
+        : isSet(object.report_expiry)
+        ? globalThis.Boolean(object.report_expiry)
+        : undefined,
     };
   },
 
@@ -262,6 +292,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.consistency !== undefined) {
       obj.consistency = consistencyLevelToJSON(message.consistency);
+    }
+    if (message.reportExpiry !== undefined) {
+      obj.reportExpiry = message.reportExpiry;
     }
     return obj;
   },
@@ -289,12 +322,20 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     message.includeCurrent = object.includeCurrent ?? false;
     message.omitData = object.omitData ?? false;
     message.consistency = object.consistency ?? undefined;
+    message.reportExpiry = object.reportExpiry ?? undefined;
     return message;
   },
 };
 
 function createBaseWatchResponse(): WatchResponse {
-  return { changes: [], gap: false, synced: false, completeUntil: undefined, resumeToken: noBytes };
+  return {
+    changes: [],
+    gap: false,
+    synced: false,
+    completeUntil: undefined,
+    resumeToken: noBytes,
+    reportExpiry: undefined,
+  };
 }
 
 export const WatchResponse: MessageFns<WatchResponse> = {
@@ -313,6 +354,9 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     }
     if (message.resumeToken.length !== 0) {
       writer.uint32(42).bytes(message.resumeToken);
+    }
+    if (message.reportExpiry !== undefined) {
+      writer.uint32(48).bool(message.reportExpiry);
     }
     return writer;
   },
@@ -370,6 +414,14 @@ export const WatchResponse: MessageFns<WatchResponse> = {
             message.resumeToken = reader.bytes();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.reportExpiry = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -397,6 +449,11 @@ export const WatchResponse: MessageFns<WatchResponse> = {
         : isSet(object.resume_token)
         ? bytesFromBase64(object.resume_token)
         : noBytes,
+      reportExpiry: isSet(object.reportExpiry)
+        ? globalThis.Boolean(object.reportExpiry)
+        : isSet(object.report_expiry)
+        ? globalThis.Boolean(object.report_expiry)
+        : undefined,
     };
   },
 
@@ -417,6 +474,9 @@ export const WatchResponse: MessageFns<WatchResponse> = {
     if (message.resumeToken.length !== 0) {
       obj.resumeToken = base64FromBytes(message.resumeToken);
     }
+    if (message.reportExpiry !== undefined) {
+      obj.reportExpiry = message.reportExpiry;
+    }
     return obj;
   },
 
@@ -432,6 +492,7 @@ export const WatchResponse: MessageFns<WatchResponse> = {
       ? Timestamp.fromPartial(object.completeUntil)
       : undefined;
     message.resumeToken = object.resumeToken ?? noBytes;
+    message.reportExpiry = object.reportExpiry ?? undefined;
     return message;
   },
 };

@@ -113,11 +113,11 @@ type Bucket struct {
 	DefaultTtl *durationpb.Duration `protobuf:"bytes,14,opt,name=default_ttl,json=defaultTtl,proto3" json:"default_ttl,omitempty"`
 	// The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
 	MaxValueBytes uint64 `protobuf:"varint,17,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
-	// The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
-	// regions.
+	// The number of replicas in each region that stores the bucket. The numbers add up to `replication`. The map is empty
+	// if the cluster has no regions.
 	Copies map[string]uint32 `protobuf:"bytes,20,rep,name=copies,proto3" json:"copies,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
-	// cluster has no regions.
+	// The region whose replicas normally lead the keys of a linearizable bucket. It is empty if the bucket isn't
+	// linearizable or the cluster has no regions.
 	LeaderRegion  string `protobuf:"bytes,21,opt,name=leader_region,json=leaderRegion,proto3" json:"leader_region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -218,21 +218,23 @@ type PlanChangeRequest struct {
 	// The IDs of members that are permanently lost. You must remove or replace these members in the same change. Their
 	// stores can never rejoin the cluster.
 	Lost []string `protobuf:"bytes,6,rep,name=lost,proto3" json:"lost,omitempty"`
-	// Puts all members and all copies of a cluster without regions into a region with this name. No data moves. You can't
-	// undo this change or combine it with another one.
+	// Creates the first region of a cluster that has none. All existing members and copies are assigned to a region with
+	// this name. No data moves. You can't undo this change or combine it with another one.
 	NameRegion string `protobuf:"bytes,7,opt,name=name_region,json=nameRegion,proto3" json:"name_region,omitempty"`
-	// New copies by bucket name. The name `*` stands for every bucket that has no entry of its own.
+	// The new number of replicas in each region, by bucket name. The name `*` stands for every bucket that has no entry
+	// of its own.
 	Copies map[string]*RegionCopies `protobuf:"bytes,8,rep,name=copies,proto3" json:"copies,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The default level of the buckets that gain their second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
-	// replaces their default read and write levels if those are one of these three, as soon as the change starts.
-	// Required if a bucket that isn't linearizable gains its second region.
+	// The default consistency level for buckets that gain a second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
+	// replaces a bucket's default read or write level only if that level is also one of these three. The new level takes
+	// effect as soon as the change starts. This field is required if a non-linearizable bucket gains a second region.
 	Level ConsistencyLevel `protobuf:"varint,9,opt,name=level,proto3,enum=kindred.v1.ConsistencyLevel" json:"level,omitempty"`
 	// The regions to remove, with all their members and copies. Every bucket must keep at least one copy.
 	RemoveRegions []string `protobuf:"bytes,10,rep,name=remove_regions,json=removeRegions,proto3" json:"remove_regions,omitempty"`
 	// Whether the regions in `remove_regions` are permanently lost, along with the writes that they haven't replicated
 	// yet. Their members must be down. Requires `confirm`.
 	RegionsLost bool `protobuf:"varint,11,opt,name=regions_lost,json=regionsLost,proto3" json:"regions_lost,omitempty"`
-	// The name of the cluster. Required with `regions_lost`, and if `lost` lists all members of a region that has copies.
+	// The name of the cluster, as confirmation. It is required if you set `regions_lost`. It is also required if `lost`
+	// lists all members of a region that has copies.
 	Confirm       string `protobuf:"bytes,12,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -838,7 +840,8 @@ type ApplyChangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The map version in which the change starts.
 	MapNumber uint64 `protobuf:"varint,1,opt,name=map_number,json=mapNumber,proto3" json:"map_number,omitempty"`
-	// Whether the change is already complete, because it only named the cluster's region. It is unset otherwise.
+	// True if the change is already complete, which happens when it only sets `name_region`. Otherwise, this field is
+	// unset.
 	IsComplete    *bool `protobuf:"varint,2,opt,name=is_complete,json=isComplete,proto3,oneof" json:"is_complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -390,8 +390,8 @@ func (x *GetNodeStatusResponse) GetRegionStatus() *RegionStatus {
 // A request for the health of the members.
 type GetClusterHealthRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
-	// 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
+	// The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+	// An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
 	NodeIds []string `protobuf:"bytes,1,rep,name=node_ids,json=nodeIds,proto3" json:"node_ids,omitempty"`
 	// Whether to include `MemberHealth.history`. Default: false.
 	IncludeHistory *bool `protobuf:"varint,2,opt,name=include_history,json=includeHistory,proto3,oneof" json:"include_history,omitempty"`

@@ -135,7 +135,7 @@ func (x GetWriteOutcomeResponse_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use GetWriteOutcomeResponse_Outcome.Descriptor instead.
 func (GetWriteOutcomeResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{24, 0}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31, 0}
 }
 
 // What a scan returns for each key.
@@ -198,7 +198,7 @@ func (x ScanRequest_Content) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ScanRequest_Content.Descriptor instead.
 func (ScanRequest_Content) EnumDescriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{25, 0}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // A request to read one key.
@@ -1889,7 +1889,7 @@ func (x *BatchGetResponse) GetResult() *GetResponse {
 	return nil
 }
 
-// One write in a batch.
+// One write in a batch or a transaction.
 type Mutation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The write to perform. Required.
@@ -2173,6 +2173,465 @@ func (*BatchWriteResponse_Delete) isBatchWriteResponse_Result() {}
 
 func (*BatchWriteResponse_Update) isBatchWriteResponse_Result() {}
 
+// A request to check and change keys atomically. It must name 1 to 100 different keys, all in the same linearizable
+// bucket. The message can be at most 4 MiB. A larger transaction fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+type TransactRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A list of up to 100 checks, which see the keys as they were before any mutation. If a check fails, nothing is
+	// written. A key can have several checks. A check requires permission to read its key.
+	Checks []*Check `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"`
+	// The writes to perform, at most one for each key. A mutation can't have its own condition, context, blind write
+	// mode, options or running total, and it can't set `return_current` or `keeps_later`.
+	Mutations []*Mutation `protobuf:"bytes,2,rep,name=mutations,proto3" json:"mutations,omitempty"`
+	// The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
+	// the original outcome instead of running the transaction again. Default: the server generates a request ID, so
+	// the transaction is not safe to resend.
+	Options *WriteOptions `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"`
+	// A lease that must be alive for the transaction to be applied. Every put is attached to the lease, and can't have
+	// its own expiration time. A lease requires permission to read its key. Default: none.
+	Lease         *Lease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactRequest) Reset() {
+	*x = TransactRequest{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactRequest) ProtoMessage() {}
+
+func (x *TransactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
+func (*TransactRequest) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *TransactRequest) GetChecks() []*Check {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetMutations() []*Mutation {
+	if x != nil {
+		return x.Mutations
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetOptions() *WriteOptions {
+	if x != nil {
+		return x.Options
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+// A requirement that one key must meet for a transaction to be applied.
+type Check struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The key to check. Required.
+	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The requirement. Required.
+	//
+	// Types that are valid to be assigned to Test:
+	//
+	//	*Check_Condition
+	//	*Check_AtLeast
+	Test          isCheck_Test `protobuf_oneof:"test"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Check) Reset() {
+	*x = Check{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Check) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Check) ProtoMessage() {}
+
+func (x *Check) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Check.ProtoReflect.Descriptor instead.
+func (*Check) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Check) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Check) GetTest() isCheck_Test {
+	if x != nil {
+		return x.Test
+	}
+	return nil
+}
+
+func (x *Check) GetCondition() *Condition {
+	if x != nil {
+		if x, ok := x.Test.(*Check_Condition); ok {
+			return x.Condition
+		}
+	}
+	return nil
+}
+
+func (x *Check) GetAtLeast() *CounterBound {
+	if x != nil {
+		if x, ok := x.Test.(*Check_AtLeast); ok {
+			return x.AtLeast
+		}
+	}
+	return nil
+}
+
+type isCheck_Test interface {
+	isCheck_Test()
+}
+
+type Check_Condition struct {
+	// Requires that the key meets a condition.
+	Condition *Condition `protobuf:"bytes,2,opt,name=condition,proto3,oneof"`
+}
+
+type Check_AtLeast struct {
+	// Requires that a counter is greater than or equal to a number. A missing counter counts as zero.
+	AtLeast *CounterBound `protobuf:"bytes,3,opt,name=at_least,json=atLeast,proto3,oneof"`
+}
+
+func (*Check_Condition) isCheck_Test() {}
+
+func (*Check_AtLeast) isCheck_Test() {}
+
+// A lower bound on a counter.
+type CounterBound struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value.
+	Path []string `protobuf:"bytes,1,rep,name=path,proto3" json:"path,omitempty"`
+	// The lowest value that passes the check. Default: 0.
+	Value         int64 `protobuf:"zigzag64,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CounterBound) Reset() {
+	*x = CounterBound{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CounterBound) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CounterBound) ProtoMessage() {}
+
+func (x *CounterBound) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CounterBound.ProtoReflect.Descriptor instead.
+func (*CounterBound) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *CounterBound) GetPath() []string {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *CounterBound) GetValue() int64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+// A key with a TTL, such as a lock, that other keys are attached to. The attached keys exist only as long as the lease
+// key stays at one revision. `Touch` keeps the revision, so it renews the lease. Any other write ends the lease, and so
+// does expiry.
+//
+// A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
+// and a touch of that key is rejected.
+type Lease struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lease key. It must be in the transaction's bucket, must have a TTL, and can't be attached to another lease.
+	// The transaction can't write it. Required.
+	Key *Key `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The revision of the lease key, which is a lock's fencing token. Required.
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lease) Reset() {
+	*x = Lease{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lease) ProtoMessage() {}
+
+func (x *Lease) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lease.ProtoReflect.Descriptor instead.
+func (*Lease) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Lease) GetKey() *Key {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Lease) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// The outcome of a transaction. It is final, whether or not the transaction was applied.
+type TransactResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the mutations were applied. False means that a check failed or the lease has ended.
+	Applied bool `protobuf:"varint,1,opt,name=applied,proto3" json:"applied,omitempty"`
+	// The zero-based position of the first check that failed. It is unset if the transaction was applied or the lease
+	// has ended.
+	FailedCheck *uint32 `protobuf:"varint,2,opt,name=failed_check,json=failedCheck,proto3,oneof" json:"failed_check,omitempty"`
+	// The new revision of each mutation's key, in the order of the mutations. The list is empty if the transaction was
+	// not applied or if `replayed` is true.
+	Revisions []uint64 `protobuf:"varint,3,rep,packed,name=revisions,proto3" json:"revisions,omitempty"`
+	// Whether this is the outcome of an earlier call with the same request ID.
+	Replayed      bool `protobuf:"varint,4,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactResponse) Reset() {
+	*x = TransactResponse{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactResponse) ProtoMessage() {}
+
+func (x *TransactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
+func (*TransactResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *TransactResponse) GetApplied() bool {
+	if x != nil {
+		return x.Applied
+	}
+	return false
+}
+
+func (x *TransactResponse) GetFailedCheck() uint32 {
+	if x != nil && x.FailedCheck != nil {
+		return *x.FailedCheck
+	}
+	return 0
+}
+
+func (x *TransactResponse) GetRevisions() []uint64 {
+	if x != nil {
+		return x.Revisions
+	}
+	return nil
+}
+
+func (x *TransactResponse) GetReplayed() bool {
+	if x != nil {
+		return x.Replayed
+	}
+	return false
+}
+
+// A request to read several keys at a single instant.
+type TransactGetRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A list of 1 to 100 keys, all in the same linearizable bucket. Duplicates are allowed. If the list is longer, or if
+	// the values total more than 4 MiB, the call fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+	Keys          []*Key `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactGetRequest) Reset() {
+	*x = TransactGetRequest{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactGetRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactGetRequest) ProtoMessage() {}
+
+func (x *TransactGetRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactGetRequest.ProtoReflect.Descriptor instead.
+func (*TransactGetRequest) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *TransactGetRequest) GetKeys() []*Key {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+// The states of several keys at a single instant.
+type TransactGetResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The state of each key, in the order of `TransactGetRequest.keys`.
+	Results       []*GetResponse `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactGetResponse) Reset() {
+	*x = TransactGetResponse{}
+	mi := &file_kindred_v1_kv_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactGetResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactGetResponse) ProtoMessage() {}
+
+func (x *TransactGetResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_kv_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactGetResponse.ProtoReflect.Descriptor instead.
+func (*TransactGetResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TransactGetResponse) GetResults() []*GetResponse {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // A group of operations sent on a pipeline.
 type PipelineRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2185,7 +2644,7 @@ type PipelineRequest struct {
 
 func (x *PipelineRequest) Reset() {
 	*x = PipelineRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[19]
+	mi := &file_kindred_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2197,7 +2656,7 @@ func (x *PipelineRequest) String() string {
 func (*PipelineRequest) ProtoMessage() {}
 
 func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[19]
+	mi := &file_kindred_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2210,7 +2669,7 @@ func (x *PipelineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineRequest.ProtoReflect.Descriptor instead.
 func (*PipelineRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PipelineRequest) GetOperations() []*Operation {
@@ -2250,7 +2709,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[20]
+	mi := &file_kindred_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2262,7 +2721,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[20]
+	mi := &file_kindred_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2275,7 +2734,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -2408,7 +2867,7 @@ type PipelineResponse struct {
 
 func (x *PipelineResponse) Reset() {
 	*x = PipelineResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[21]
+	mi := &file_kindred_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2879,7 @@ func (x *PipelineResponse) String() string {
 func (*PipelineResponse) ProtoMessage() {}
 
 func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[21]
+	mi := &file_kindred_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2892,7 @@ func (x *PipelineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResponse.ProtoReflect.Descriptor instead.
 func (*PipelineResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PipelineResponse) GetResults() []*OperationResult {
@@ -2466,7 +2925,7 @@ type OperationResult struct {
 
 func (x *OperationResult) Reset() {
 	*x = OperationResult{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[22]
+	mi := &file_kindred_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2478,7 +2937,7 @@ func (x *OperationResult) String() string {
 func (*OperationResult) ProtoMessage() {}
 
 func (x *OperationResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[22]
+	mi := &file_kindred_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2491,7 +2950,7 @@ func (x *OperationResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResult.ProtoReflect.Descriptor instead.
 func (*OperationResult) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *OperationResult) GetId() uint64 {
@@ -2616,7 +3075,7 @@ type GetWriteOutcomeRequest struct {
 
 func (x *GetWriteOutcomeRequest) Reset() {
 	*x = GetWriteOutcomeRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[23]
+	mi := &file_kindred_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +3087,7 @@ func (x *GetWriteOutcomeRequest) String() string {
 func (*GetWriteOutcomeRequest) ProtoMessage() {}
 
 func (x *GetWriteOutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[23]
+	mi := &file_kindred_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +3100,7 @@ func (x *GetWriteOutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriteOutcomeRequest.ProtoReflect.Descriptor instead.
 func (*GetWriteOutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *GetWriteOutcomeRequest) GetKey() *Key {
@@ -2680,7 +3139,7 @@ type GetWriteOutcomeResponse struct {
 
 func (x *GetWriteOutcomeResponse) Reset() {
 	*x = GetWriteOutcomeResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[24]
+	mi := &file_kindred_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2692,7 +3151,7 @@ func (x *GetWriteOutcomeResponse) String() string {
 func (*GetWriteOutcomeResponse) ProtoMessage() {}
 
 func (x *GetWriteOutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[24]
+	mi := &file_kindred_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2705,7 +3164,7 @@ func (x *GetWriteOutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWriteOutcomeResponse.ProtoReflect.Descriptor instead.
 func (*GetWriteOutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *GetWriteOutcomeResponse) GetOutcome() GetWriteOutcomeResponse_Outcome {
@@ -2758,7 +3217,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[25]
+	mi := &file_kindred_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +3229,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[25]
+	mi := &file_kindred_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +3242,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ScanRequest) GetRange() *KeyRange {
@@ -2856,7 +3315,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	mi := &file_kindred_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3327,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[26]
+	mi := &file_kindred_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3340,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ScanResponse) GetRows() []*ScanRow {
@@ -2925,7 +3384,7 @@ type ScanRow struct {
 
 func (x *ScanRow) Reset() {
 	*x = ScanRow{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[27]
+	mi := &file_kindred_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2937,7 +3396,7 @@ func (x *ScanRow) String() string {
 func (*ScanRow) ProtoMessage() {}
 
 func (x *ScanRow) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[27]
+	mi := &file_kindred_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2950,7 +3409,7 @@ func (x *ScanRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRow.ProtoReflect.Descriptor instead.
 func (*ScanRow) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScanRow) GetKey() *Key {
@@ -2983,7 +3442,7 @@ type ScanProgress struct {
 
 func (x *ScanProgress) Reset() {
 	*x = ScanProgress{}
-	mi := &file_kindred_v1_kv_proto_msgTypes[28]
+	mi := &file_kindred_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2995,7 +3454,7 @@ func (x *ScanProgress) String() string {
 func (*ScanProgress) ProtoMessage() {}
 
 func (x *ScanProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_kv_proto_msgTypes[28]
+	mi := &file_kindred_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3008,7 +3467,7 @@ func (x *ScanProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanProgress.ProtoReflect.Descriptor instead.
 func (*ScanProgress) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_kindred_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ScanProgress) GetFraction() float64 {
@@ -3188,7 +3647,33 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\x03put\x18\x03 \x01(\v2\x17.kindred.v1.PutResponseH\x00R\x03put\x124\n" +
 	"\x06delete\x18\x04 \x01(\v2\x1a.kindred.v1.DeleteResponseH\x00R\x06delete\x124\n" +
 	"\x06update\x18\x05 \x01(\v2\x1a.kindred.v1.UpdateResponseH\x00R\x06updateB\b\n" +
-	"\x06result\"H\n" +
+	"\x06result\"\xcd\x01\n" +
+	"\x0fTransactRequest\x12)\n" +
+	"\x06checks\x18\x01 \x03(\v2\x11.kindred.v1.CheckR\x06checks\x122\n" +
+	"\tmutations\x18\x02 \x03(\v2\x14.kindred.v1.MutationR\tmutations\x122\n" +
+	"\aoptions\x18\x03 \x01(\v2\x18.kindred.v1.WriteOptionsR\aoptions\x12'\n" +
+	"\x05lease\x18\x04 \x01(\v2\x11.kindred.v1.LeaseR\x05lease\"\xa0\x01\n" +
+	"\x05Check\x12!\n" +
+	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x125\n" +
+	"\tcondition\x18\x02 \x01(\v2\x15.kindred.v1.ConditionH\x00R\tcondition\x125\n" +
+	"\bat_least\x18\x03 \x01(\v2\x18.kindred.v1.CounterBoundH\x00R\aatLeastB\x06\n" +
+	"\x04test\"<\n" +
+	"\fCounterBound\x12\x12\n" +
+	"\x04path\x18\x01 \x03(\tR\x04path\x12\x18\n" +
+	"\x05value\x18\x02 \x01(\x12B\x020\x01R\x05value\"F\n" +
+	"\x05Lease\x12!\n" +
+	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\"\x9f\x01\n" +
+	"\x10TransactResponse\x12\x18\n" +
+	"\aapplied\x18\x01 \x01(\bR\aapplied\x12&\n" +
+	"\ffailed_check\x18\x02 \x01(\rH\x00R\vfailedCheck\x88\x01\x01\x12\x1c\n" +
+	"\trevisions\x18\x03 \x03(\x04R\trevisions\x12\x1a\n" +
+	"\breplayed\x18\x04 \x01(\bR\breplayedB\x0f\n" +
+	"\r_failed_check\"9\n" +
+	"\x12TransactGetRequest\x12#\n" +
+	"\x04keys\x18\x01 \x03(\v2\x0f.kindred.v1.KeyR\x04keys\"H\n" +
+	"\x13TransactGetResponse\x121\n" +
+	"\aresults\x18\x01 \x03(\v2\x17.kindred.v1.GetResponseR\aresults\"H\n" +
 	"\x0fPipelineRequest\x125\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x15.kindred.v1.OperationR\n" +
@@ -3258,7 +3743,7 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"\fScanProgress\x12\x1a\n" +
 	"\bfraction\x18\x01 \x01(\x01R\bfraction\x12\x12\n" +
 	"\x04rows\x18\x02 \x01(\x04R\x04rows\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes2\xbd\x05\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes2\xd4\x06\n" +
 	"\x0fKeyValueService\x126\n" +
 	"\x03Get\x12\x16.kindred.v1.GetRequest\x1a\x17.kindred.v1.GetResponse\x126\n" +
 	"\x03Put\x12\x16.kindred.v1.PutRequest\x1a\x17.kindred.v1.PutResponse\x12?\n" +
@@ -3270,7 +3755,9 @@ const file_kindred_v1_kv_proto_rawDesc = "" +
 	"BatchWrite\x12\x1d.kindred.v1.BatchWriteRequest\x1a\x1e.kindred.v1.BatchWriteResponse0\x01\x12I\n" +
 	"\bPipeline\x12\x1b.kindred.v1.PipelineRequest\x1a\x1c.kindred.v1.PipelineResponse(\x010\x01\x12;\n" +
 	"\x04Scan\x12\x17.kindred.v1.ScanRequest\x1a\x18.kindred.v1.ScanResponse0\x01\x12Z\n" +
-	"\x0fGetWriteOutcome\x12\".kindred.v1.GetWriteOutcomeRequest\x1a#.kindred.v1.GetWriteOutcomeResponseB\xa5\x01\n" +
+	"\x0fGetWriteOutcome\x12\".kindred.v1.GetWriteOutcomeRequest\x1a#.kindred.v1.GetWriteOutcomeResponse\x12E\n" +
+	"\bTransact\x12\x1b.kindred.v1.TransactRequest\x1a\x1c.kindred.v1.TransactResponse\x12N\n" +
+	"\vTransactGet\x12\x1e.kindred.v1.TransactGetRequest\x1a\x1f.kindred.v1.TransactGetResponseB\xa5\x01\n" +
 	"\x0ecom.kindred.v1B\aKvProtoP\x01ZAgithub.com/kindred-db/kindred/clients/go/gen/kindred/v1;kindredv1\xa2\x02\x03KXX\xaa\x02\n" +
 	"Kindred.V1\xca\x02\n" +
 	"Kindred\\V1\xe2\x02\x16Kindred\\V1\\GPBMetadata\xea\x02\vKindred::V1b\x06proto3"
@@ -3288,7 +3775,7 @@ func file_kindred_v1_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kindred_v1_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_kindred_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_kindred_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_kindred_v1_kv_proto_goTypes = []any{
 	(GetResponse_State)(0),               // 0: kindred.v1.GetResponse.State
 	(GetWriteOutcomeResponse_Outcome)(0), // 1: kindred.v1.GetWriteOutcomeResponse.Outcome
@@ -3312,133 +3799,154 @@ var file_kindred_v1_kv_proto_goTypes = []any{
 	(*Mutation)(nil),                     // 19: kindred.v1.Mutation
 	(*BatchWriteRequest)(nil),            // 20: kindred.v1.BatchWriteRequest
 	(*BatchWriteResponse)(nil),           // 21: kindred.v1.BatchWriteResponse
-	(*PipelineRequest)(nil),              // 22: kindred.v1.PipelineRequest
-	(*Operation)(nil),                    // 23: kindred.v1.Operation
-	(*PipelineResponse)(nil),             // 24: kindred.v1.PipelineResponse
-	(*OperationResult)(nil),              // 25: kindred.v1.OperationResult
-	(*GetWriteOutcomeRequest)(nil),       // 26: kindred.v1.GetWriteOutcomeRequest
-	(*GetWriteOutcomeResponse)(nil),      // 27: kindred.v1.GetWriteOutcomeResponse
-	(*ScanRequest)(nil),                  // 28: kindred.v1.ScanRequest
-	(*ScanResponse)(nil),                 // 29: kindred.v1.ScanResponse
-	(*ScanRow)(nil),                      // 30: kindred.v1.ScanRow
-	(*ScanProgress)(nil),                 // 31: kindred.v1.ScanProgress
-	(*Key)(nil),                          // 32: kindred.v1.Key
-	(*ReadOptions)(nil),                  // 33: kindred.v1.ReadOptions
-	(*Version)(nil),                      // 34: kindred.v1.Version
-	(*ReadReport)(nil),                   // 35: kindred.v1.ReadReport
-	(*Value)(nil),                        // 36: kindred.v1.Value
-	(BlindWrite)(0),                      // 37: kindred.v1.BlindWrite
-	(*durationpb.Duration)(nil),          // 38: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),        // 39: google.protobuf.Timestamp
-	(*WriteOptions)(nil),                 // 40: kindred.v1.WriteOptions
-	(*Dot)(nil),                          // 41: kindred.v1.Dot
-	(*WriteReport)(nil),                  // 42: kindred.v1.WriteReport
-	(*MergedValue)(nil),                  // 43: kindred.v1.MergedValue
-	(*ItemStatus)(nil),                   // 44: kindred.v1.ItemStatus
-	(*KeyRange)(nil),                     // 45: kindred.v1.KeyRange
+	(*TransactRequest)(nil),              // 22: kindred.v1.TransactRequest
+	(*Check)(nil),                        // 23: kindred.v1.Check
+	(*CounterBound)(nil),                 // 24: kindred.v1.CounterBound
+	(*Lease)(nil),                        // 25: kindred.v1.Lease
+	(*TransactResponse)(nil),             // 26: kindred.v1.TransactResponse
+	(*TransactGetRequest)(nil),           // 27: kindred.v1.TransactGetRequest
+	(*TransactGetResponse)(nil),          // 28: kindred.v1.TransactGetResponse
+	(*PipelineRequest)(nil),              // 29: kindred.v1.PipelineRequest
+	(*Operation)(nil),                    // 30: kindred.v1.Operation
+	(*PipelineResponse)(nil),             // 31: kindred.v1.PipelineResponse
+	(*OperationResult)(nil),              // 32: kindred.v1.OperationResult
+	(*GetWriteOutcomeRequest)(nil),       // 33: kindred.v1.GetWriteOutcomeRequest
+	(*GetWriteOutcomeResponse)(nil),      // 34: kindred.v1.GetWriteOutcomeResponse
+	(*ScanRequest)(nil),                  // 35: kindred.v1.ScanRequest
+	(*ScanResponse)(nil),                 // 36: kindred.v1.ScanResponse
+	(*ScanRow)(nil),                      // 37: kindred.v1.ScanRow
+	(*ScanProgress)(nil),                 // 38: kindred.v1.ScanProgress
+	(*Key)(nil),                          // 39: kindred.v1.Key
+	(*ReadOptions)(nil),                  // 40: kindred.v1.ReadOptions
+	(*Version)(nil),                      // 41: kindred.v1.Version
+	(*ReadReport)(nil),                   // 42: kindred.v1.ReadReport
+	(*Value)(nil),                        // 43: kindred.v1.Value
+	(BlindWrite)(0),                      // 44: kindred.v1.BlindWrite
+	(*durationpb.Duration)(nil),          // 45: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),        // 46: google.protobuf.Timestamp
+	(*WriteOptions)(nil),                 // 47: kindred.v1.WriteOptions
+	(*Dot)(nil),                          // 48: kindred.v1.Dot
+	(*WriteReport)(nil),                  // 49: kindred.v1.WriteReport
+	(*MergedValue)(nil),                  // 50: kindred.v1.MergedValue
+	(*ItemStatus)(nil),                   // 51: kindred.v1.ItemStatus
+	(*KeyRange)(nil),                     // 52: kindred.v1.KeyRange
 }
 var file_kindred_v1_kv_proto_depIdxs = []int32{
-	32, // 0: kindred.v1.GetRequest.key:type_name -> kindred.v1.Key
-	33, // 1: kindred.v1.GetRequest.options:type_name -> kindred.v1.ReadOptions
+	39, // 0: kindred.v1.GetRequest.key:type_name -> kindred.v1.Key
+	40, // 1: kindred.v1.GetRequest.options:type_name -> kindred.v1.ReadOptions
 	0,  // 2: kindred.v1.GetResponse.state:type_name -> kindred.v1.GetResponse.State
-	34, // 3: kindred.v1.GetResponse.versions:type_name -> kindred.v1.Version
-	35, // 4: kindred.v1.GetResponse.report:type_name -> kindred.v1.ReadReport
-	32, // 5: kindred.v1.PutRequest.key:type_name -> kindred.v1.Key
-	36, // 6: kindred.v1.PutRequest.value:type_name -> kindred.v1.Value
-	37, // 7: kindred.v1.PutRequest.blind:type_name -> kindred.v1.BlindWrite
+	41, // 3: kindred.v1.GetResponse.versions:type_name -> kindred.v1.Version
+	42, // 4: kindred.v1.GetResponse.report:type_name -> kindred.v1.ReadReport
+	39, // 5: kindred.v1.PutRequest.key:type_name -> kindred.v1.Key
+	43, // 6: kindred.v1.PutRequest.value:type_name -> kindred.v1.Value
+	44, // 7: kindred.v1.PutRequest.blind:type_name -> kindred.v1.BlindWrite
 	6,  // 8: kindred.v1.PutRequest.condition:type_name -> kindred.v1.Condition
-	38, // 9: kindred.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
-	39, // 10: kindred.v1.PutRequest.expire_time:type_name -> google.protobuf.Timestamp
-	40, // 11: kindred.v1.PutRequest.options:type_name -> kindred.v1.WriteOptions
-	41, // 12: kindred.v1.PutResponse.dot:type_name -> kindred.v1.Dot
+	45, // 9: kindred.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	46, // 10: kindred.v1.PutRequest.expire_time:type_name -> google.protobuf.Timestamp
+	47, // 11: kindred.v1.PutRequest.options:type_name -> kindred.v1.WriteOptions
+	48, // 12: kindred.v1.PutResponse.dot:type_name -> kindred.v1.Dot
 	4,  // 13: kindred.v1.PutResponse.current:type_name -> kindred.v1.GetResponse
-	42, // 14: kindred.v1.PutResponse.report:type_name -> kindred.v1.WriteReport
-	32, // 15: kindred.v1.DeleteRequest.key:type_name -> kindred.v1.Key
-	37, // 16: kindred.v1.DeleteRequest.blind:type_name -> kindred.v1.BlindWrite
+	49, // 14: kindred.v1.PutResponse.report:type_name -> kindred.v1.WriteReport
+	39, // 15: kindred.v1.DeleteRequest.key:type_name -> kindred.v1.Key
+	44, // 16: kindred.v1.DeleteRequest.blind:type_name -> kindred.v1.BlindWrite
 	6,  // 17: kindred.v1.DeleteRequest.condition:type_name -> kindred.v1.Condition
-	40, // 18: kindred.v1.DeleteRequest.options:type_name -> kindred.v1.WriteOptions
+	47, // 18: kindred.v1.DeleteRequest.options:type_name -> kindred.v1.WriteOptions
 	4,  // 19: kindred.v1.DeleteResponse.current:type_name -> kindred.v1.GetResponse
-	42, // 20: kindred.v1.DeleteResponse.report:type_name -> kindred.v1.WriteReport
-	41, // 21: kindred.v1.DeleteResponse.dot:type_name -> kindred.v1.Dot
-	32, // 22: kindred.v1.TouchRequest.key:type_name -> kindred.v1.Key
-	38, // 23: kindred.v1.TouchRequest.ttl:type_name -> google.protobuf.Duration
-	39, // 24: kindred.v1.TouchRequest.expire_time:type_name -> google.protobuf.Timestamp
-	40, // 25: kindred.v1.TouchRequest.options:type_name -> kindred.v1.WriteOptions
-	42, // 26: kindred.v1.TouchResponse.report:type_name -> kindred.v1.WriteReport
-	32, // 27: kindred.v1.UpdateRequest.key:type_name -> kindred.v1.Key
+	49, // 20: kindred.v1.DeleteResponse.report:type_name -> kindred.v1.WriteReport
+	48, // 21: kindred.v1.DeleteResponse.dot:type_name -> kindred.v1.Dot
+	39, // 22: kindred.v1.TouchRequest.key:type_name -> kindred.v1.Key
+	45, // 23: kindred.v1.TouchRequest.ttl:type_name -> google.protobuf.Duration
+	46, // 24: kindred.v1.TouchRequest.expire_time:type_name -> google.protobuf.Timestamp
+	47, // 25: kindred.v1.TouchRequest.options:type_name -> kindred.v1.WriteOptions
+	49, // 26: kindred.v1.TouchResponse.report:type_name -> kindred.v1.WriteReport
+	39, // 27: kindred.v1.UpdateRequest.key:type_name -> kindred.v1.Key
 	13, // 28: kindred.v1.UpdateRequest.changes:type_name -> kindred.v1.Change
-	38, // 29: kindred.v1.UpdateRequest.ttl:type_name -> google.protobuf.Duration
-	40, // 30: kindred.v1.UpdateRequest.options:type_name -> kindred.v1.WriteOptions
-	36, // 31: kindred.v1.Change.assign:type_name -> kindred.v1.Value
+	45, // 29: kindred.v1.UpdateRequest.ttl:type_name -> google.protobuf.Duration
+	47, // 30: kindred.v1.UpdateRequest.options:type_name -> kindred.v1.WriteOptions
+	43, // 31: kindred.v1.Change.assign:type_name -> kindred.v1.Value
 	15, // 32: kindred.v1.Change.set:type_name -> kindred.v1.SetChange
 	15, // 33: kindred.v1.Change.once_set:type_name -> kindred.v1.SetChange
 	14, // 34: kindred.v1.Change.running_total:type_name -> kindred.v1.RunningTotal
-	43, // 35: kindred.v1.UpdateResponse.value:type_name -> kindred.v1.MergedValue
-	42, // 36: kindred.v1.UpdateResponse.report:type_name -> kindred.v1.WriteReport
-	41, // 37: kindred.v1.UpdateResponse.dot:type_name -> kindred.v1.Dot
-	32, // 38: kindred.v1.BatchGetRequest.keys:type_name -> kindred.v1.Key
-	33, // 39: kindred.v1.BatchGetRequest.options:type_name -> kindred.v1.ReadOptions
-	44, // 40: kindred.v1.BatchGetResponse.status:type_name -> kindred.v1.ItemStatus
+	50, // 35: kindred.v1.UpdateResponse.value:type_name -> kindred.v1.MergedValue
+	49, // 36: kindred.v1.UpdateResponse.report:type_name -> kindred.v1.WriteReport
+	48, // 37: kindred.v1.UpdateResponse.dot:type_name -> kindred.v1.Dot
+	39, // 38: kindred.v1.BatchGetRequest.keys:type_name -> kindred.v1.Key
+	40, // 39: kindred.v1.BatchGetRequest.options:type_name -> kindred.v1.ReadOptions
+	51, // 40: kindred.v1.BatchGetResponse.status:type_name -> kindred.v1.ItemStatus
 	4,  // 41: kindred.v1.BatchGetResponse.result:type_name -> kindred.v1.GetResponse
 	5,  // 42: kindred.v1.Mutation.put:type_name -> kindred.v1.PutRequest
 	8,  // 43: kindred.v1.Mutation.delete:type_name -> kindred.v1.DeleteRequest
 	12, // 44: kindred.v1.Mutation.update:type_name -> kindred.v1.UpdateRequest
 	19, // 45: kindred.v1.BatchWriteRequest.mutations:type_name -> kindred.v1.Mutation
-	40, // 46: kindred.v1.BatchWriteRequest.options:type_name -> kindred.v1.WriteOptions
-	44, // 47: kindred.v1.BatchWriteResponse.status:type_name -> kindred.v1.ItemStatus
+	47, // 46: kindred.v1.BatchWriteRequest.options:type_name -> kindred.v1.WriteOptions
+	51, // 47: kindred.v1.BatchWriteResponse.status:type_name -> kindred.v1.ItemStatus
 	7,  // 48: kindred.v1.BatchWriteResponse.put:type_name -> kindred.v1.PutResponse
 	9,  // 49: kindred.v1.BatchWriteResponse.delete:type_name -> kindred.v1.DeleteResponse
 	16, // 50: kindred.v1.BatchWriteResponse.update:type_name -> kindred.v1.UpdateResponse
-	23, // 51: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
-	3,  // 52: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
-	5,  // 53: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
-	8,  // 54: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
-	10, // 55: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
-	12, // 56: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
-	38, // 57: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
-	25, // 58: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
-	44, // 59: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
-	4,  // 60: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
-	7,  // 61: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
-	9,  // 62: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
-	11, // 63: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
-	16, // 64: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
-	32, // 65: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
-	33, // 66: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
-	1,  // 67: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
-	41, // 68: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
-	45, // 69: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
-	2,  // 70: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
-	33, // 71: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
-	30, // 72: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
-	31, // 73: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
-	32, // 74: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
-	4,  // 75: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
-	3,  // 76: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
-	5,  // 77: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
-	8,  // 78: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
-	10, // 79: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
-	12, // 80: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
-	17, // 81: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
-	20, // 82: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
-	22, // 83: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
-	28, // 84: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
-	26, // 85: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
-	4,  // 86: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
-	7,  // 87: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
-	9,  // 88: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
-	11, // 89: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
-	16, // 90: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
-	18, // 91: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
-	21, // 92: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
-	24, // 93: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
-	29, // 94: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
-	27, // 95: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
-	86, // [86:96] is the sub-list for method output_type
-	76, // [76:86] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	23, // 51: kindred.v1.TransactRequest.checks:type_name -> kindred.v1.Check
+	19, // 52: kindred.v1.TransactRequest.mutations:type_name -> kindred.v1.Mutation
+	47, // 53: kindred.v1.TransactRequest.options:type_name -> kindred.v1.WriteOptions
+	25, // 54: kindred.v1.TransactRequest.lease:type_name -> kindred.v1.Lease
+	39, // 55: kindred.v1.Check.key:type_name -> kindred.v1.Key
+	6,  // 56: kindred.v1.Check.condition:type_name -> kindred.v1.Condition
+	24, // 57: kindred.v1.Check.at_least:type_name -> kindred.v1.CounterBound
+	39, // 58: kindred.v1.Lease.key:type_name -> kindred.v1.Key
+	39, // 59: kindred.v1.TransactGetRequest.keys:type_name -> kindred.v1.Key
+	4,  // 60: kindred.v1.TransactGetResponse.results:type_name -> kindred.v1.GetResponse
+	30, // 61: kindred.v1.PipelineRequest.operations:type_name -> kindred.v1.Operation
+	3,  // 62: kindred.v1.Operation.get:type_name -> kindred.v1.GetRequest
+	5,  // 63: kindred.v1.Operation.put:type_name -> kindred.v1.PutRequest
+	8,  // 64: kindred.v1.Operation.delete:type_name -> kindred.v1.DeleteRequest
+	10, // 65: kindred.v1.Operation.touch:type_name -> kindred.v1.TouchRequest
+	12, // 66: kindred.v1.Operation.update:type_name -> kindred.v1.UpdateRequest
+	45, // 67: kindred.v1.Operation.timeout:type_name -> google.protobuf.Duration
+	32, // 68: kindred.v1.PipelineResponse.results:type_name -> kindred.v1.OperationResult
+	51, // 69: kindred.v1.OperationResult.status:type_name -> kindred.v1.ItemStatus
+	4,  // 70: kindred.v1.OperationResult.get:type_name -> kindred.v1.GetResponse
+	7,  // 71: kindred.v1.OperationResult.put:type_name -> kindred.v1.PutResponse
+	9,  // 72: kindred.v1.OperationResult.delete:type_name -> kindred.v1.DeleteResponse
+	11, // 73: kindred.v1.OperationResult.touch:type_name -> kindred.v1.TouchResponse
+	16, // 74: kindred.v1.OperationResult.update:type_name -> kindred.v1.UpdateResponse
+	39, // 75: kindred.v1.GetWriteOutcomeRequest.key:type_name -> kindred.v1.Key
+	40, // 76: kindred.v1.GetWriteOutcomeRequest.options:type_name -> kindred.v1.ReadOptions
+	1,  // 77: kindred.v1.GetWriteOutcomeResponse.outcome:type_name -> kindred.v1.GetWriteOutcomeResponse.Outcome
+	48, // 78: kindred.v1.GetWriteOutcomeResponse.dot:type_name -> kindred.v1.Dot
+	52, // 79: kindred.v1.ScanRequest.range:type_name -> kindred.v1.KeyRange
+	2,  // 80: kindred.v1.ScanRequest.content:type_name -> kindred.v1.ScanRequest.Content
+	40, // 81: kindred.v1.ScanRequest.options:type_name -> kindred.v1.ReadOptions
+	37, // 82: kindred.v1.ScanResponse.rows:type_name -> kindred.v1.ScanRow
+	38, // 83: kindred.v1.ScanResponse.progress:type_name -> kindred.v1.ScanProgress
+	39, // 84: kindred.v1.ScanRow.key:type_name -> kindred.v1.Key
+	4,  // 85: kindred.v1.ScanRow.result:type_name -> kindred.v1.GetResponse
+	3,  // 86: kindred.v1.KeyValueService.Get:input_type -> kindred.v1.GetRequest
+	5,  // 87: kindred.v1.KeyValueService.Put:input_type -> kindred.v1.PutRequest
+	8,  // 88: kindred.v1.KeyValueService.Delete:input_type -> kindred.v1.DeleteRequest
+	10, // 89: kindred.v1.KeyValueService.Touch:input_type -> kindred.v1.TouchRequest
+	12, // 90: kindred.v1.KeyValueService.Update:input_type -> kindred.v1.UpdateRequest
+	17, // 91: kindred.v1.KeyValueService.BatchGet:input_type -> kindred.v1.BatchGetRequest
+	20, // 92: kindred.v1.KeyValueService.BatchWrite:input_type -> kindred.v1.BatchWriteRequest
+	29, // 93: kindred.v1.KeyValueService.Pipeline:input_type -> kindred.v1.PipelineRequest
+	35, // 94: kindred.v1.KeyValueService.Scan:input_type -> kindred.v1.ScanRequest
+	33, // 95: kindred.v1.KeyValueService.GetWriteOutcome:input_type -> kindred.v1.GetWriteOutcomeRequest
+	22, // 96: kindred.v1.KeyValueService.Transact:input_type -> kindred.v1.TransactRequest
+	27, // 97: kindred.v1.KeyValueService.TransactGet:input_type -> kindred.v1.TransactGetRequest
+	4,  // 98: kindred.v1.KeyValueService.Get:output_type -> kindred.v1.GetResponse
+	7,  // 99: kindred.v1.KeyValueService.Put:output_type -> kindred.v1.PutResponse
+	9,  // 100: kindred.v1.KeyValueService.Delete:output_type -> kindred.v1.DeleteResponse
+	11, // 101: kindred.v1.KeyValueService.Touch:output_type -> kindred.v1.TouchResponse
+	16, // 102: kindred.v1.KeyValueService.Update:output_type -> kindred.v1.UpdateResponse
+	18, // 103: kindred.v1.KeyValueService.BatchGet:output_type -> kindred.v1.BatchGetResponse
+	21, // 104: kindred.v1.KeyValueService.BatchWrite:output_type -> kindred.v1.BatchWriteResponse
+	31, // 105: kindred.v1.KeyValueService.Pipeline:output_type -> kindred.v1.PipelineResponse
+	36, // 106: kindred.v1.KeyValueService.Scan:output_type -> kindred.v1.ScanResponse
+	34, // 107: kindred.v1.KeyValueService.GetWriteOutcome:output_type -> kindred.v1.GetWriteOutcomeResponse
+	26, // 108: kindred.v1.KeyValueService.Transact:output_type -> kindred.v1.TransactResponse
+	28, // 109: kindred.v1.KeyValueService.TransactGet:output_type -> kindred.v1.TransactGetResponse
+	98, // [98:110] is the sub-list for method output_type
+	86, // [86:98] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_kv_proto_init() }
@@ -3496,27 +4004,32 @@ func file_kindred_v1_kv_proto_init() {
 		(*BatchWriteResponse_Update)(nil),
 	}
 	file_kindred_v1_kv_proto_msgTypes[20].OneofWrappers = []any{
+		(*Check_Condition)(nil),
+		(*Check_AtLeast)(nil),
+	}
+	file_kindred_v1_kv_proto_msgTypes[23].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[27].OneofWrappers = []any{
 		(*Operation_Get)(nil),
 		(*Operation_Put)(nil),
 		(*Operation_Delete)(nil),
 		(*Operation_Touch)(nil),
 		(*Operation_Update)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[22].OneofWrappers = []any{
+	file_kindred_v1_kv_proto_msgTypes[29].OneofWrappers = []any{
 		(*OperationResult_Get)(nil),
 		(*OperationResult_Put)(nil),
 		(*OperationResult_Delete)(nil),
 		(*OperationResult_Touch)(nil),
 		(*OperationResult_Update)(nil),
 	}
-	file_kindred_v1_kv_proto_msgTypes[25].OneofWrappers = []any{}
+	file_kindred_v1_kv_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_kv_proto_rawDesc), len(file_kindred_v1_kv_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   29,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

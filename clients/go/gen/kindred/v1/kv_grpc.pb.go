@@ -31,6 +31,8 @@ const (
 	KeyValueService_Pipeline_FullMethodName        = "/kindred.v1.KeyValueService/Pipeline"
 	KeyValueService_Scan_FullMethodName            = "/kindred.v1.KeyValueService/Scan"
 	KeyValueService_GetWriteOutcome_FullMethodName = "/kindred.v1.KeyValueService/GetWriteOutcome"
+	KeyValueService_Transact_FullMethodName        = "/kindred.v1.KeyValueService/Transact"
+	KeyValueService_TransactGet_FullMethodName     = "/kindred.v1.KeyValueService/TransactGet"
 )
 
 // KeyValueServiceClient is the client API for KeyValueService service.
@@ -71,6 +73,13 @@ type KeyValueServiceClient interface {
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(ctx context.Context, in *GetWriteOutcomeRequest, opts ...grpc.CallOption) (*GetWriteOutcomeResponse, error)
+	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+	// only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+	// until every member of the cluster runs release 0.4.0 or later.
+	Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error)
+	// Reads several keys of one linearizable bucket as they were at a single instant.
+	TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error)
 }
 
 type keyValueServiceClient struct {
@@ -211,6 +220,26 @@ func (c *keyValueServiceClient) GetWriteOutcome(ctx context.Context, in *GetWrit
 	return out, nil
 }
 
+func (c *keyValueServiceClient) Transact(ctx context.Context, in *TransactRequest, opts ...grpc.CallOption) (*TransactResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TransactResponse)
+	err := c.cc.Invoke(ctx, KeyValueService_Transact_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keyValueServiceClient) TransactGet(ctx context.Context, in *TransactGetRequest, opts ...grpc.CallOption) (*TransactGetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TransactGetResponse)
+	err := c.cc.Invoke(ctx, KeyValueService_TransactGet_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KeyValueServiceServer is the server API for KeyValueService service.
 // All implementations must embed UnimplementedKeyValueServiceServer
 // for forward compatibility.
@@ -249,6 +278,13 @@ type KeyValueServiceServer interface {
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Checks whether the write with a given request ID was applied. Use it when the response to a write was lost.
 	GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error)
+	// Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+	// are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+	// only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+	// until every member of the cluster runs release 0.4.0 or later.
+	Transact(context.Context, *TransactRequest) (*TransactResponse, error)
+	// Reads several keys of one linearizable bucket as they were at a single instant.
+	TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error)
 	mustEmbedUnimplementedKeyValueServiceServer()
 }
 
@@ -288,6 +324,12 @@ func (UnimplementedKeyValueServiceServer) Scan(*ScanRequest, grpc.ServerStreamin
 }
 func (UnimplementedKeyValueServiceServer) GetWriteOutcome(context.Context, *GetWriteOutcomeRequest) (*GetWriteOutcomeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetWriteOutcome not implemented")
+}
+func (UnimplementedKeyValueServiceServer) Transact(context.Context, *TransactRequest) (*TransactResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Transact not implemented")
+}
+func (UnimplementedKeyValueServiceServer) TransactGet(context.Context, *TransactGetRequest) (*TransactGetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TransactGet not implemented")
 }
 func (UnimplementedKeyValueServiceServer) mustEmbedUnimplementedKeyValueServiceServer() {}
 func (UnimplementedKeyValueServiceServer) testEmbeddedByValue()                         {}
@@ -458,6 +500,42 @@ func _KeyValueService_GetWriteOutcome_Handler(srv interface{}, ctx context.Conte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KeyValueService_Transact_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransactRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyValueServiceServer).Transact(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KeyValueService_Transact_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyValueServiceServer).Transact(ctx, req.(*TransactRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KeyValueService_TransactGet_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TransactGetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyValueServiceServer).TransactGet(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KeyValueService_TransactGet_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyValueServiceServer).TransactGet(ctx, req.(*TransactGetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // KeyValueService_ServiceDesc is the grpc.ServiceDesc for KeyValueService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -488,6 +566,14 @@ var KeyValueService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetWriteOutcome",
 			Handler:    _KeyValueService_GetWriteOutcome_Handler,
+		},
+		{
+			MethodName: "Transact",
+			Handler:    _KeyValueService_Transact_Handler,
+		},
+		{
+			MethodName: "TransactGet",
+			Handler:    _KeyValueService_TransactGet_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

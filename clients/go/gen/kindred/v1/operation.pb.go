@@ -213,8 +213,8 @@ type StartDeleteRequest struct {
 	// deletes keys regardless of when they were written.
 	WrittenBefore *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=written_before,json=writtenBefore,proto3" json:"written_before,omitempty"`
 	// Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
-	// regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
-	// linearizable bucket or in a cluster without regions. Default: false.
+	// regions are unreachable, but it doesn't delete any writes from those regions that have not arrived yet. This field
+	// has no effect on a linearizable bucket or in a cluster without regions. Default: false.
 	Local         *bool `protobuf:"varint,6,opt,name=local,proto3,oneof" json:"local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -343,9 +343,10 @@ type StartBarrierRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The region that must catch up. Required.
 	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
-	// The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
-	// each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
-	// and promises nothing about the skipped members' own data. Default: none.
+	// The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
+	// minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
+	// cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
+	// skipped members. Default: none.
 	WithoutNodeIds []string `protobuf:"bytes,2,rep,name=without_node_ids,json=withoutNodeIds,proto3" json:"without_node_ids,omitempty"`
 	// How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes.
 	Timeout       *durationpb.Duration `protobuf:"bytes,3,opt,name=timeout,proto3" json:"timeout,omitempty"`

@@ -47,9 +47,9 @@ type OperationServiceClient interface {
 	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(ctx context.Context, in *StartDeleteRequest, opts ...grpc.CallOption) (*StartDeleteResponse, error)
 	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-	// every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-	// run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-	// is unreachable, the operation fails, and its error names the member.
+	// every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+	// already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+	// unreachable, the operation fails, and its error names the member.
 	StartBarrier(ctx context.Context, in *StartBarrierRequest, opts ...grpc.CallOption) (*StartBarrierResponse, error)
 	// Returns one operation.
 	GetOperation(ctx context.Context, in *GetOperationRequest, opts ...grpc.CallOption) (*GetOperationResponse, error)
@@ -167,9 +167,9 @@ type OperationServiceServer interface {
 	// already running, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`).
 	StartDelete(context.Context, *StartDeleteRequest) (*StartDeleteResponse, error)
 	// Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-	// every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-	// run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-	// is unreachable, the operation fails, and its error names the member.
+	// every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+	// already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+	// unreachable, the operation fails, and its error names the member.
 	StartBarrier(context.Context, *StartBarrierRequest) (*StartBarrierResponse, error)
 	// Returns one operation.
 	GetOperation(context.Context, *GetOperationRequest) (*GetOperationResponse, error)

@@ -25,6 +25,59 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Why a node is slow.
+type SlowCause int32
+
+const (
+	// Never sent.
+	SlowCause_SLOW_CAUSE_UNSPECIFIED SlowCause = 0
+	// The node's disk is slow or hung.
+	SlowCause_SLOW_CAUSE_DISK SlowCause = 1
+	// The node responds late or not at all. It may be paused, short of CPU, or behind a network link that drops packets.
+	SlowCause_SLOW_CAUSE_UNRESPONSIVE SlowCause = 2
+)
+
+// Enum value maps for SlowCause.
+var (
+	SlowCause_name = map[int32]string{
+		0: "SLOW_CAUSE_UNSPECIFIED",
+		1: "SLOW_CAUSE_DISK",
+		2: "SLOW_CAUSE_UNRESPONSIVE",
+	}
+	SlowCause_value = map[string]int32{
+		"SLOW_CAUSE_UNSPECIFIED":  0,
+		"SLOW_CAUSE_DISK":         1,
+		"SLOW_CAUSE_UNRESPONSIVE": 2,
+	}
+)
+
+func (x SlowCause) Enum() *SlowCause {
+	p := new(SlowCause)
+	*p = x
+	return p
+}
+
+func (x SlowCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SlowCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_kindred_v1_topology_proto_enumTypes[0].Descriptor()
+}
+
+func (SlowCause) Type() protoreflect.EnumType {
+	return &file_kindred_v1_topology_proto_enumTypes[0]
+}
+
+func (x SlowCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SlowCause.Descriptor instead.
+func (SlowCause) EnumDescriptor() ([]byte, []int) {
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{0}
+}
+
 // The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
 // are stored. The state never affects which nodes are a key's replicas.
 type NodeState int32
@@ -67,11 +120,11 @@ func (x NodeState) String() string {
 }
 
 func (NodeState) Descriptor() protoreflect.EnumDescriptor {
-	return file_kindred_v1_topology_proto_enumTypes[0].Descriptor()
+	return file_kindred_v1_topology_proto_enumTypes[1].Descriptor()
 }
 
 func (NodeState) Type() protoreflect.EnumType {
-	return &file_kindred_v1_topology_proto_enumTypes[0]
+	return &file_kindred_v1_topology_proto_enumTypes[1]
 }
 
 func (x NodeState) Number() protoreflect.EnumNumber {
@@ -80,7 +133,92 @@ func (x NodeState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeState.Descriptor instead.
 func (NodeState) EnumDescriptor() ([]byte, []int) {
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{1}
+}
+
+// A request for an immediate response.
+type ProbeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeRequest) Reset() {
+	*x = ProbeRequest{}
+	mi := &file_kindred_v1_topology_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeRequest) ProtoMessage() {}
+
+func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_topology_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
+func (*ProbeRequest) Descriptor() ([]byte, []int) {
 	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{0}
+}
+
+// The response to a probe.
+type ProbeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
+	// a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
+	// earlier attempt is in flight.
+	ClockMicros   *uint64 `protobuf:"varint,1,opt,name=clock_micros,json=clockMicros,proto3,oneof" json:"clock_micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeResponse) Reset() {
+	*x = ProbeResponse{}
+	mi := &file_kindred_v1_topology_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeResponse) ProtoMessage() {}
+
+func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kindred_v1_topology_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
+func (*ProbeResponse) Descriptor() ([]byte, []int) {
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ProbeResponse) GetClockMicros() uint64 {
+	if x != nil && x.ClockMicros != nil {
+		return *x.ClockMicros
+	}
+	return 0
 }
 
 // One node in the cluster.
@@ -129,14 +267,16 @@ type Node struct {
 	Incarnation uint64 `protobuf:"varint,16,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
 	// It is unset if the responding node doesn't serve the console.
-	ConsoleUrl    *string `protobuf:"bytes,17,opt,name=console_url,json=consoleUrl,proto3,oneof" json:"console_url,omitempty"`
+	ConsoleUrl *string `protobuf:"bytes,17,opt,name=console_url,json=consoleUrl,proto3,oneof" json:"console_url,omitempty"`
+	// Why the node is slow, as the responding node sees it. It is unset unless the node has been slow for five seconds.
+	SlowCause     *SlowCause `protobuf:"varint,18,opt,name=slow_cause,json=slowCause,proto3,enum=kindred.v1.SlowCause,oneof" json:"slow_cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[0]
+	mi := &file_kindred_v1_topology_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -148,7 +288,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[0]
+	mi := &file_kindred_v1_topology_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -161,7 +301,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{0}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Node) GetId() string {
@@ -283,6 +423,13 @@ func (x *Node) GetConsoleUrl() string {
 	return ""
 }
 
+func (x *Node) GetSlowCause() SlowCause {
+	if x != nil && x.SlowCause != nil {
+		return *x.SlowCause
+	}
+	return SlowCause_SLOW_CAUSE_UNSPECIFIED
+}
+
 // The nodes of a cluster.
 type Topology struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -302,7 +449,7 @@ type Topology struct {
 
 func (x *Topology) Reset() {
 	*x = Topology{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[1]
+	mi := &file_kindred_v1_topology_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +461,7 @@ func (x *Topology) String() string {
 func (*Topology) ProtoMessage() {}
 
 func (x *Topology) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[1]
+	mi := &file_kindred_v1_topology_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +474,7 @@ func (x *Topology) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topology.ProtoReflect.Descriptor instead.
 func (*Topology) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{1}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Topology) GetClusterId() string {
@@ -369,7 +516,7 @@ type GetTopologyRequest struct {
 
 func (x *GetTopologyRequest) Reset() {
 	*x = GetTopologyRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[2]
+	mi := &file_kindred_v1_topology_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +528,7 @@ func (x *GetTopologyRequest) String() string {
 func (*GetTopologyRequest) ProtoMessage() {}
 
 func (x *GetTopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[2]
+	mi := &file_kindred_v1_topology_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +541,7 @@ func (x *GetTopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopologyRequest.ProtoReflect.Descriptor instead.
 func (*GetTopologyRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{2}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetTopologyRequest) GetIncludeTokens() bool {
@@ -418,7 +565,7 @@ type GetTopologyResponse struct {
 
 func (x *GetTopologyResponse) Reset() {
 	*x = GetTopologyResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[3]
+	mi := &file_kindred_v1_topology_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -430,7 +577,7 @@ func (x *GetTopologyResponse) String() string {
 func (*GetTopologyResponse) ProtoMessage() {}
 
 func (x *GetTopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[3]
+	mi := &file_kindred_v1_topology_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -443,7 +590,7 @@ func (x *GetTopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTopologyResponse.ProtoReflect.Descriptor instead.
 func (*GetTopologyResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{3}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetTopologyResponse) GetTopology() *Topology {
@@ -465,8 +612,8 @@ type RegionStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The region of the node.
 	Region string `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
-	// One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
-	// covers all writes at quorum levels. The list is empty if the node stores no keys.
+	// One entry for each region that stores any of the node's keys, including the node's own region, sorted by region.
+	// The largest lag covers all writes at quorum levels. The list is empty if the node stores no keys.
 	Lags []*RegionLag `protobuf:"bytes,2,rep,name=lags,proto3" json:"lags,omitempty"`
 	// Whether the node is ready for requests, as its readiness check reports.
 	Ready         bool `protobuf:"varint,3,opt,name=ready,proto3" json:"ready,omitempty"`
@@ -476,7 +623,7 @@ type RegionStatus struct {
 
 func (x *RegionStatus) Reset() {
 	*x = RegionStatus{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[4]
+	mi := &file_kindred_v1_topology_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -488,7 +635,7 @@ func (x *RegionStatus) String() string {
 func (*RegionStatus) ProtoMessage() {}
 
 func (x *RegionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[4]
+	mi := &file_kindred_v1_topology_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -501,7 +648,7 @@ func (x *RegionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionStatus.ProtoReflect.Descriptor instead.
 func (*RegionStatus) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{4}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RegionStatus) GetRegion() string {
@@ -530,9 +677,10 @@ type RegionLag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The source region.
 	FromRegion string `protobuf:"bytes,1,opt,name=from_region,json=fromRegion,proto3" json:"from_region,omitempty"`
-	// For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
-	// this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
-	// yet, for example after a restart. Treat an unset value as infinite.
+	// The upper bound on the lag. If a majority of a key's replicas in the source region had a write this long ago, the
+	// node has that write too. This applies to every key that the node stores. The value keeps growing while the regions
+	// are disconnected. It is unset if no bound has been proven yet, for example after a restart. Treat an unset value as
+	// infinite.
 	Lag           *durationpb.Duration `protobuf:"bytes,2,opt,name=lag,proto3" json:"lag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -540,7 +688,7 @@ type RegionLag struct {
 
 func (x *RegionLag) Reset() {
 	*x = RegionLag{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[5]
+	mi := &file_kindred_v1_topology_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -552,7 +700,7 @@ func (x *RegionLag) String() string {
 func (*RegionLag) ProtoMessage() {}
 
 func (x *RegionLag) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[5]
+	mi := &file_kindred_v1_topology_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -565,7 +713,7 @@ func (x *RegionLag) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegionLag.ProtoReflect.Descriptor instead.
 func (*RegionLag) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{5}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RegionLag) GetFromRegion() string {
@@ -593,7 +741,7 @@ type WatchTopologyRequest struct {
 
 func (x *WatchTopologyRequest) Reset() {
 	*x = WatchTopologyRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[6]
+	mi := &file_kindred_v1_topology_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -605,7 +753,7 @@ func (x *WatchTopologyRequest) String() string {
 func (*WatchTopologyRequest) ProtoMessage() {}
 
 func (x *WatchTopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[6]
+	mi := &file_kindred_v1_topology_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -618,7 +766,7 @@ func (x *WatchTopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTopologyRequest.ProtoReflect.Descriptor instead.
 func (*WatchTopologyRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{6}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchTopologyRequest) GetIncludeTokens() bool {
@@ -639,7 +787,7 @@ type WatchTopologyResponse struct {
 
 func (x *WatchTopologyResponse) Reset() {
 	*x = WatchTopologyResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[7]
+	mi := &file_kindred_v1_topology_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -651,7 +799,7 @@ func (x *WatchTopologyResponse) String() string {
 func (*WatchTopologyResponse) ProtoMessage() {}
 
 func (x *WatchTopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[7]
+	mi := &file_kindred_v1_topology_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -664,7 +812,7 @@ func (x *WatchTopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchTopologyResponse.ProtoReflect.Descriptor instead.
 func (*WatchTopologyResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{7}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchTopologyResponse) GetTopology() *Topology {
@@ -685,7 +833,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[8]
+	mi := &file_kindred_v1_topology_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +845,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[8]
+	mi := &file_kindred_v1_topology_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +858,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{8}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LocateRequest) GetKey() *Key {
@@ -736,7 +884,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[9]
+	mi := &file_kindred_v1_topology_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +896,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[9]
+	mi := &file_kindred_v1_topology_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +909,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{9}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocateResponse) GetToken() string {
@@ -802,7 +950,7 @@ type ReplicaPlace struct {
 
 func (x *ReplicaPlace) Reset() {
 	*x = ReplicaPlace{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[10]
+	mi := &file_kindred_v1_topology_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +962,7 @@ func (x *ReplicaPlace) String() string {
 func (*ReplicaPlace) ProtoMessage() {}
 
 func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[10]
+	mi := &file_kindred_v1_topology_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +975,7 @@ func (x *ReplicaPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPlace.ProtoReflect.Descriptor instead.
 func (*ReplicaPlace) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{10}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReplicaPlace) GetNodeId() string {
@@ -861,12 +1009,12 @@ func (x *ReplicaPlace) GetRegion() string {
 // A request for the placement table of one bucket.
 type GetPlacementRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
-	// bucket.
+	// The name of the bucket. In a cluster without regions, buckets with the same replication factor have the same table.
+	// Default: the `default` bucket.
 	Bucket string `protobuf:"bytes,1,opt,name=bucket,proto3" json:"bucket,omitempty"`
-	// Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
-	// region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
-	// bucket always covers all regions. Default: false.
+	// Whether to list the replicas in all regions. If false, the table lists only the replicas in the responding node's
+	// region. Requests that you route with the table then stay in that region, so local consistency levels keep their
+	// meaning. The table of a linearizable bucket always covers all regions. Default: false.
 	AllRegions    *bool `protobuf:"varint,2,opt,name=all_regions,json=allRegions,proto3,oneof" json:"all_regions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -874,7 +1022,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[11]
+	mi := &file_kindred_v1_topology_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +1034,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[11]
+	mi := &file_kindred_v1_topology_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +1047,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{11}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetPlacementRequest) GetBucket() string {
@@ -940,7 +1088,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[12]
+	mi := &file_kindred_v1_topology_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1100,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[12]
+	mi := &file_kindred_v1_topology_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1113,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{12}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetPlacementResponse) GetTopologyEpoch() uint64 {
@@ -1025,7 +1173,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_kindred_v1_topology_proto_msgTypes[13]
+	mi := &file_kindred_v1_topology_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1185,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_kindred_v1_topology_proto_msgTypes[13]
+	mi := &file_kindred_v1_topology_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1198,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{13}
+	return file_kindred_v1_topology_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PlacementNode) GetId() string {
@@ -1079,7 +1227,11 @@ var File_kindred_v1_topology_proto protoreflect.FileDescriptor
 const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\n" +
 	"\x19kindred/v1/topology.proto\x12\n" +
-	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"\xec\x04\n" +
+	"kindred.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16kindred/v1/types.proto\"\x0e\n" +
+	"\fProbeRequest\"H\n" +
+	"\rProbeResponse\x12&\n" +
+	"\fclock_micros\x18\x01 \x01(\x04H\x00R\vclockMicros\x88\x01\x01B\x0f\n" +
+	"\r_clock_micros\"\xb6\x05\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1e\n" +
@@ -1102,8 +1254,11 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\fstate_reason\x18\x0f \x01(\tR\vstateReason\x12 \n" +
 	"\vincarnation\x18\x10 \x01(\x04R\vincarnation\x12$\n" +
 	"\vconsole_url\x18\x11 \x01(\tH\x00R\n" +
-	"consoleUrl\x88\x01\x01B\x0e\n" +
-	"\f_console_url\"\x8b\x01\n" +
+	"consoleUrl\x88\x01\x01\x129\n" +
+	"\n" +
+	"slow_cause\x18\x12 \x01(\x0e2\x15.kindred.v1.SlowCauseH\x01R\tslowCause\x88\x01\x01B\x0e\n" +
+	"\f_console_urlB\r\n" +
+	"\v_slow_cause\"\x8b\x01\n" +
 	"\bTopology\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -1156,7 +1311,11 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1b\n" +
 	"\x06region\x18\x03 \x01(\tH\x00R\x06region\x88\x01\x01B\t\n" +
-	"\a_region*\xb4\x01\n" +
+	"\a_region*Y\n" +
+	"\tSlowCause\x12\x1a\n" +
+	"\x16SLOW_CAUSE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fSLOW_CAUSE_DISK\x10\x01\x12\x1b\n" +
+	"\x17SLOW_CAUSE_UNRESPONSIVE\x10\x02*\xb4\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rNODE_STATE_UP\x10\x02\x12\x16\n" +
@@ -1166,7 +1325,9 @@ const file_kindred_v1_topology_proto_rawDesc = "" +
 	"\vGetTopology\x12\x1e.kindred.v1.GetTopologyRequest\x1a\x1f.kindred.v1.GetTopologyResponse\x12V\n" +
 	"\rWatchTopology\x12 .kindred.v1.WatchTopologyRequest\x1a!.kindred.v1.WatchTopologyResponse0\x01\x12?\n" +
 	"\x06Locate\x12\x19.kindred.v1.LocateRequest\x1a\x1a.kindred.v1.LocateResponse\x12Q\n" +
-	"\fGetPlacement\x12\x1f.kindred.v1.GetPlacementRequest\x1a .kindred.v1.GetPlacementResponseB\xab\x01\n" +
+	"\fGetPlacement\x12\x1f.kindred.v1.GetPlacementRequest\x1a .kindred.v1.GetPlacementResponse2L\n" +
+	"\fProbeService\x12<\n" +
+	"\x05Probe\x12\x18.kindred.v1.ProbeRequest\x1a\x19.kindred.v1.ProbeResponseB\xab\x01\n" +
 	"\x0ecom.kindred.v1B\rTopologyProtoP\x01ZAgithub.com/kindred-db/kindred/clients/go/gen/kindred/v1;kindredv1\xa2\x02\x03KXX\xaa\x02\n" +
 	"Kindred.V1\xca\x02\n" +
 	"Kindred\\V1\xe2\x02\x16Kindred\\V1\\GPBMetadata\xea\x02\vKindred::V1b\x06proto3"
@@ -1183,56 +1344,62 @@ func file_kindred_v1_topology_proto_rawDescGZIP() []byte {
 	return file_kindred_v1_topology_proto_rawDescData
 }
 
-var file_kindred_v1_topology_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kindred_v1_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_kindred_v1_topology_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kindred_v1_topology_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_kindred_v1_topology_proto_goTypes = []any{
-	(NodeState)(0),                // 0: kindred.v1.NodeState
-	(*Node)(nil),                  // 1: kindred.v1.Node
-	(*Topology)(nil),              // 2: kindred.v1.Topology
-	(*GetTopologyRequest)(nil),    // 3: kindred.v1.GetTopologyRequest
-	(*GetTopologyResponse)(nil),   // 4: kindred.v1.GetTopologyResponse
-	(*RegionStatus)(nil),          // 5: kindred.v1.RegionStatus
-	(*RegionLag)(nil),             // 6: kindred.v1.RegionLag
-	(*WatchTopologyRequest)(nil),  // 7: kindred.v1.WatchTopologyRequest
-	(*WatchTopologyResponse)(nil), // 8: kindred.v1.WatchTopologyResponse
-	(*LocateRequest)(nil),         // 9: kindred.v1.LocateRequest
-	(*LocateResponse)(nil),        // 10: kindred.v1.LocateResponse
-	(*ReplicaPlace)(nil),          // 11: kindred.v1.ReplicaPlace
-	(*GetPlacementRequest)(nil),   // 12: kindred.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),  // 13: kindred.v1.GetPlacementResponse
-	(*PlacementNode)(nil),         // 14: kindred.v1.PlacementNode
-	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-	(*Key)(nil),                   // 17: kindred.v1.Key
+	(SlowCause)(0),                // 0: kindred.v1.SlowCause
+	(NodeState)(0),                // 1: kindred.v1.NodeState
+	(*ProbeRequest)(nil),          // 2: kindred.v1.ProbeRequest
+	(*ProbeResponse)(nil),         // 3: kindred.v1.ProbeResponse
+	(*Node)(nil),                  // 4: kindred.v1.Node
+	(*Topology)(nil),              // 5: kindred.v1.Topology
+	(*GetTopologyRequest)(nil),    // 6: kindred.v1.GetTopologyRequest
+	(*GetTopologyResponse)(nil),   // 7: kindred.v1.GetTopologyResponse
+	(*RegionStatus)(nil),          // 8: kindred.v1.RegionStatus
+	(*RegionLag)(nil),             // 9: kindred.v1.RegionLag
+	(*WatchTopologyRequest)(nil),  // 10: kindred.v1.WatchTopologyRequest
+	(*WatchTopologyResponse)(nil), // 11: kindred.v1.WatchTopologyResponse
+	(*LocateRequest)(nil),         // 12: kindred.v1.LocateRequest
+	(*LocateResponse)(nil),        // 13: kindred.v1.LocateResponse
+	(*ReplicaPlace)(nil),          // 14: kindred.v1.ReplicaPlace
+	(*GetPlacementRequest)(nil),   // 15: kindred.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),  // 16: kindred.v1.GetPlacementResponse
+	(*PlacementNode)(nil),         // 17: kindred.v1.PlacementNode
+	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*Key)(nil),                   // 20: kindred.v1.Key
 }
 var file_kindred_v1_topology_proto_depIdxs = []int32{
-	0,  // 0: kindred.v1.Node.state:type_name -> kindred.v1.NodeState
-	15, // 1: kindred.v1.Node.clock_skew:type_name -> google.protobuf.Duration
-	16, // 2: kindred.v1.Node.up_since:type_name -> google.protobuf.Timestamp
-	15, // 3: kindred.v1.Node.last_heartbeat_ago:type_name -> google.protobuf.Duration
-	1,  // 4: kindred.v1.Topology.nodes:type_name -> kindred.v1.Node
-	2,  // 5: kindred.v1.GetTopologyResponse.topology:type_name -> kindred.v1.Topology
-	5,  // 6: kindred.v1.GetTopologyResponse.region_status:type_name -> kindred.v1.RegionStatus
-	6,  // 7: kindred.v1.RegionStatus.lags:type_name -> kindred.v1.RegionLag
-	15, // 8: kindred.v1.RegionLag.lag:type_name -> google.protobuf.Duration
-	2,  // 9: kindred.v1.WatchTopologyResponse.topology:type_name -> kindred.v1.Topology
-	17, // 10: kindred.v1.LocateRequest.key:type_name -> kindred.v1.Key
-	11, // 11: kindred.v1.LocateResponse.replicas:type_name -> kindred.v1.ReplicaPlace
-	0,  // 12: kindred.v1.ReplicaPlace.state:type_name -> kindred.v1.NodeState
-	14, // 13: kindred.v1.GetPlacementResponse.nodes:type_name -> kindred.v1.PlacementNode
-	3,  // 14: kindred.v1.TopologyService.GetTopology:input_type -> kindred.v1.GetTopologyRequest
-	7,  // 15: kindred.v1.TopologyService.WatchTopology:input_type -> kindred.v1.WatchTopologyRequest
-	9,  // 16: kindred.v1.TopologyService.Locate:input_type -> kindred.v1.LocateRequest
-	12, // 17: kindred.v1.TopologyService.GetPlacement:input_type -> kindred.v1.GetPlacementRequest
-	4,  // 18: kindred.v1.TopologyService.GetTopology:output_type -> kindred.v1.GetTopologyResponse
-	8,  // 19: kindred.v1.TopologyService.WatchTopology:output_type -> kindred.v1.WatchTopologyResponse
-	10, // 20: kindred.v1.TopologyService.Locate:output_type -> kindred.v1.LocateResponse
-	13, // 21: kindred.v1.TopologyService.GetPlacement:output_type -> kindred.v1.GetPlacementResponse
-	18, // [18:22] is the sub-list for method output_type
-	14, // [14:18] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	1,  // 0: kindred.v1.Node.state:type_name -> kindred.v1.NodeState
+	18, // 1: kindred.v1.Node.clock_skew:type_name -> google.protobuf.Duration
+	19, // 2: kindred.v1.Node.up_since:type_name -> google.protobuf.Timestamp
+	18, // 3: kindred.v1.Node.last_heartbeat_ago:type_name -> google.protobuf.Duration
+	0,  // 4: kindred.v1.Node.slow_cause:type_name -> kindred.v1.SlowCause
+	4,  // 5: kindred.v1.Topology.nodes:type_name -> kindred.v1.Node
+	5,  // 6: kindred.v1.GetTopologyResponse.topology:type_name -> kindred.v1.Topology
+	8,  // 7: kindred.v1.GetTopologyResponse.region_status:type_name -> kindred.v1.RegionStatus
+	9,  // 8: kindred.v1.RegionStatus.lags:type_name -> kindred.v1.RegionLag
+	18, // 9: kindred.v1.RegionLag.lag:type_name -> google.protobuf.Duration
+	5,  // 10: kindred.v1.WatchTopologyResponse.topology:type_name -> kindred.v1.Topology
+	20, // 11: kindred.v1.LocateRequest.key:type_name -> kindred.v1.Key
+	14, // 12: kindred.v1.LocateResponse.replicas:type_name -> kindred.v1.ReplicaPlace
+	1,  // 13: kindred.v1.ReplicaPlace.state:type_name -> kindred.v1.NodeState
+	17, // 14: kindred.v1.GetPlacementResponse.nodes:type_name -> kindred.v1.PlacementNode
+	6,  // 15: kindred.v1.TopologyService.GetTopology:input_type -> kindred.v1.GetTopologyRequest
+	10, // 16: kindred.v1.TopologyService.WatchTopology:input_type -> kindred.v1.WatchTopologyRequest
+	12, // 17: kindred.v1.TopologyService.Locate:input_type -> kindred.v1.LocateRequest
+	15, // 18: kindred.v1.TopologyService.GetPlacement:input_type -> kindred.v1.GetPlacementRequest
+	2,  // 19: kindred.v1.ProbeService.Probe:input_type -> kindred.v1.ProbeRequest
+	7,  // 20: kindred.v1.TopologyService.GetTopology:output_type -> kindred.v1.GetTopologyResponse
+	11, // 21: kindred.v1.TopologyService.WatchTopology:output_type -> kindred.v1.WatchTopologyResponse
+	13, // 22: kindred.v1.TopologyService.Locate:output_type -> kindred.v1.LocateResponse
+	16, // 23: kindred.v1.TopologyService.GetPlacement:output_type -> kindred.v1.GetPlacementResponse
+	3,  // 24: kindred.v1.ProbeService.Probe:output_type -> kindred.v1.ProbeResponse
+	20, // [20:25] is the sub-list for method output_type
+	15, // [15:20] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_kindred_v1_topology_proto_init() }
@@ -1241,20 +1408,21 @@ func file_kindred_v1_topology_proto_init() {
 		return
 	}
 	file_kindred_v1_types_proto_init()
-	file_kindred_v1_topology_proto_msgTypes[0].OneofWrappers = []any{}
-	file_kindred_v1_topology_proto_msgTypes[3].OneofWrappers = []any{}
-	file_kindred_v1_topology_proto_msgTypes[10].OneofWrappers = []any{}
-	file_kindred_v1_topology_proto_msgTypes[11].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[1].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[2].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[5].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[12].OneofWrappers = []any{}
 	file_kindred_v1_topology_proto_msgTypes[13].OneofWrappers = []any{}
+	file_kindred_v1_topology_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kindred_v1_topology_proto_rawDesc), len(file_kindred_v1_topology_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   14,
+			NumEnums:      2,
+			NumMessages:   16,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_kindred_v1_topology_proto_goTypes,
 		DependencyIndexes: file_kindred_v1_topology_proto_depIdxs,

@@ -424,8 +424,8 @@ const (
 	// The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
 	// node restarted. Code: `NOT_FOUND`.
 	ErrorReason_ERROR_REASON_OPERATION_UNKNOWN ErrorReason = 26
-	// The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
-	// finish, or cancel it. Code: `FAILED_PRECONDITION`.
+	// The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
+	// barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 	ErrorReason_ERROR_REASON_OPERATION_RUNNING ErrorReason = 27
 	// Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
 	// message lists those members. Code: `FAILED_PRECONDITION`.
@@ -440,6 +440,9 @@ const (
 	// than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
 	// was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
 	ErrorReason_ERROR_REASON_WRITER_EXPIRED ErrorReason = 31
+	// The write couldn't start between `WriteOptions.start_after_micros` and `WriteOptions.start_by_micros`, so this
+	// attempt had no effect. Retry it without a start deadline. Code: `UNAVAILABLE`.
+	ErrorReason_ERROR_REASON_LATE_WRITE ErrorReason = 40
 )
 
 // Enum value maps for ErrorReason.
@@ -471,6 +474,7 @@ var (
 		29: "ERROR_REASON_RESUME_INVALID",
 		30: "ERROR_REASON_REQUEST_FORGOTTEN",
 		31: "ERROR_REASON_WRITER_EXPIRED",
+		40: "ERROR_REASON_LATE_WRITE",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":         0,
@@ -499,6 +503,7 @@ var (
 		"ERROR_REASON_RESUME_INVALID":      29,
 		"ERROR_REASON_REQUEST_FORGOTTEN":   30,
 		"ERROR_REASON_WRITER_EXPIRED":      31,
+		"ERROR_REASON_LATE_WRITE":          40,
 	}
 )
 
@@ -1428,22 +1433,32 @@ type WriteOptions struct {
 	Durability Durability `protobuf:"varint,4,opt,name=durability,proto3,enum=kindred.v1.Durability" json:"durability,omitempty"`
 	// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
 	// can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-	// replica recognizes a retry if it received the first attempt, for as long as the written version exists and for a
-	// short time afterward. A retry that isn't recognized can overwrite a newer value, unless it has a context. If you
-	// reuse the ID for a different write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty,
-	// in which case a retried write may be applied twice.
+	// replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
+	// written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
+	// unless it has a context. If you reuse the ID for a different write, the call fails with `INVALID_ARGUMENT`
+	// (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
 	RequestId []byte `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
 	// update (see `UpdateRequest.options`) or any write to a linearizable bucket. Default: false.
 	//
 	// In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-	// second time, however often the key was written in between. If Kindred can't tell whether an earlier attempt was
-	// applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
+	// second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
+	// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
 	// still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
 	// with a revision condition or a context never overwrites a newer value, no matter when you retry it.
-	Retry         *bool `protobuf:"varint,7,opt,name=retry,proto3,oneof" json:"retry,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Retry *bool `protobuf:"varint,7,opt,name=retry,proto3,oneof" json:"retry,omitempty"`
+	// The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
+	// then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
+	// waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
+	// deadline.
+	StartByMicros *uint64 `protobuf:"varint,8,opt,name=start_by_micros,json=startByMicros,proto3,oneof" json:"start_by_micros,omitempty"`
+	// The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
+	// Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
+	// stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
+	// (`LATE_WRITE`). Default: no earlier attempt.
+	StartAfterMicros *uint64 `protobuf:"varint,9,opt,name=start_after_micros,json=startAfterMicros,proto3,oneof" json:"start_after_micros,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *WriteOptions) Reset() {
@@ -1527,6 +1542,20 @@ func (x *WriteOptions) GetRetry() bool {
 		return *x.Retry
 	}
 	return false
+}
+
+func (x *WriteOptions) GetStartByMicros() uint64 {
+	if x != nil && x.StartByMicros != nil {
+		return *x.StartByMicros
+	}
+	return 0
+}
+
+func (x *WriteOptions) GetStartAfterMicros() uint64 {
+	if x != nil && x.StartAfterMicros != nil {
+		return *x.StartAfterMicros
+	}
+	return 0
 }
 
 type isWriteOptions_Strength interface {
@@ -1805,7 +1834,8 @@ type ErrorDetail struct {
 	// empty.
 	Field string `protobuf:"bytes,11,opt,name=field,proto3" json:"field,omitempty"`
 	// The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
-	// `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+	// `answered` count only the replicas in that region. If the reason is `NOT_ENOUGH_REPLICAS`, `alive` also counts only
+	// those replicas.
 	Region        *string `protobuf:"bytes,12,opt,name=region,proto3,oneof" json:"region,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2124,7 +2154,7 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\tomit_data\x18\x05 \x01(\bR\bomitData\x128\n" +
 	"\bfallback\x18\x06 \x03(\x0e2\x1c.kindred.v1.ConsistencyLevelR\bfallbackB\n" +
 	"\n" +
-	"\bstrengthJ\x04\b\a\x10\bR\bpriority\"\xb5\x02\n" +
+	"\bstrengthJ\x04\b\a\x10\bR\bpriority\"\xc0\x03\n" +
 	"\fWriteOptions\x12@\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelH\x00R\vconsistency\x12\x1c\n" +
 	"\breplicas\x18\x02 \x01(\rH\x00R\breplicas\x12-\n" +
@@ -2134,10 +2164,14 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"durability\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x05 \x01(\fR\trequestId\x12\x19\n" +
-	"\x05retry\x18\a \x01(\bH\x01R\x05retry\x88\x01\x01B\n" +
+	"\x05retry\x18\a \x01(\bH\x01R\x05retry\x88\x01\x01\x12+\n" +
+	"\x0fstart_by_micros\x18\b \x01(\x04H\x02R\rstartByMicros\x88\x01\x01\x121\n" +
+	"\x12start_after_micros\x18\t \x01(\x04H\x03R\x10startAfterMicros\x88\x01\x01B\n" +
 	"\n" +
 	"\bstrengthB\b\n" +
-	"\x06_retryJ\x04\b\x06\x10\aR\bpriority\"\xdb\x02\n" +
+	"\x06_retryB\x12\n" +
+	"\x10_start_by_microsB\x15\n" +
+	"\x13_start_after_microsJ\x04\b\x06\x10\aR\bpriority\"\xdb\x02\n" +
 	"\n" +
 	"ReadReport\x128\n" +
 	"\bachieved\x18\x01 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelR\bachieved\x12%\n" +
@@ -2216,7 +2250,7 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\aHandoff\x12\x17\n" +
 	"\x13HANDOFF_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eHANDOFF_STRICT\x10\x01\x12\x12\n" +
-	"\x0eHANDOFF_SLOPPY\x10\x02*\xe6\a\n" +
+	"\x0eHANDOFF_SLOPPY\x10\x02*\x83\b\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12$\n" +
 	" ERROR_REASON_NOT_ENOUGH_REPLICAS\x10\x01\x12\x1f\n" +
@@ -2244,7 +2278,8 @@ const file_kindred_v1_types_proto_rawDesc = "" +
 	"\x16ERROR_REASON_NOT_READY\x10\x1c\x12\x1f\n" +
 	"\x1bERROR_REASON_RESUME_INVALID\x10\x1d\x12\"\n" +
 	"\x1eERROR_REASON_REQUEST_FORGOTTEN\x10\x1e\x12\x1f\n" +
-	"\x1bERROR_REASON_WRITER_EXPIRED\x10\x1f\"\x04\b\v\x10\v\"\x04\b\f\x10\f\"\x04\b\x10\x10\x10\"\x04\b\x11\x10\x11*\x14ERROR_REASON_HOT_KEY*\x19ERROR_REASON_BUCKET_QUOTA*\x1bERROR_REASON_RESUME_EXPIRED*\x1eERROR_REASON_TOPOLOGY_CHANGING*g\n" +
+	"\x1bERROR_REASON_WRITER_EXPIRED\x10\x1f\x12\x1b\n" +
+	"\x17ERROR_REASON_LATE_WRITE\x10(\"\x04\b\v\x10\v\"\x04\b\f\x10\f\"\x04\b\x10\x10\x10\"\x04\b\x11\x10\x11*\x14ERROR_REASON_HOT_KEY*\x19ERROR_REASON_BUCKET_QUOTA*\x1bERROR_REASON_RESUME_EXPIRED*\x1eERROR_REASON_TOPOLOGY_CHANGING*g\n" +
 	"\fWriteOutcome\x12\x1d\n" +
 	"\x19WRITE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19WRITE_OUTCOME_NOT_APPLIED\x10\x01\x12\x19\n" +

@@ -47,7 +47,11 @@ type WatchRequest struct {
 	// `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
 	// only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
 	// Default: `Bucket.default_read`.
-	Consistency   *ConsistencyLevel `protobuf:"varint,6,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof" json:"consistency,omitempty"`
+	Consistency *ConsistencyLevel `protobuf:"varint,6,opt,name=consistency,proto3,enum=kindred.v1.ConsistencyLevel,oneof" json:"consistency,omitempty"`
+	// Whether to send `STATE_ABSENT` as soon as a watched key expires or its lease ends. This option requires
+	// `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
+	// all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
+	ReportExpiry  *bool `protobuf:"varint,7,opt,name=report_expiry,json=reportExpiry,proto3,oneof" json:"report_expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -135,6 +139,13 @@ func (x *WatchRequest) GetConsistency() ConsistencyLevel {
 	return ConsistencyLevel_CONSISTENCY_LEVEL_UNSPECIFIED
 }
 
+func (x *WatchRequest) GetReportExpiry() bool {
+	if x != nil && x.ReportExpiry != nil {
+		return *x.ReportExpiry
+	}
+	return false
+}
+
 type isWatchRequest_Target interface {
 	isWatchRequest_Target()
 }
@@ -176,7 +187,10 @@ type WatchResponse struct {
 	// A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
 	// retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
 	// too old, the resumed watch starts with a gap.
-	ResumeToken   []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	ResumeToken []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	// Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+	// older than release 0.4.0 ignore that option and leave this field unset.
+	ReportExpiry  *bool `protobuf:"varint,6,opt,name=report_expiry,json=reportExpiry,proto3,oneof" json:"report_expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,6 +258,13 @@ func (x *WatchResponse) GetResumeToken() []byte {
 		return x.ResumeToken
 	}
 	return nil
+}
+
+func (x *WatchResponse) GetReportExpiry() bool {
+	if x != nil && x.ReportExpiry != nil {
+		return *x.ReportExpiry
+	}
+	return false
 }
 
 // A change to one key.
@@ -318,22 +339,26 @@ var File_kindred_v1_watch_proto protoreflect.FileDescriptor
 const file_kindred_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"\x16kindred/v1/watch.proto\x12\n" +
-	"kindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13kindred/v1/kv.proto\x1a\x16kindred/v1/types.proto\"\xa9\x02\n" +
+	"kindred.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13kindred/v1/kv.proto\x1a\x16kindred/v1/types.proto\"\xe5\x02\n" +
 	"\fWatchRequest\x12#\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyH\x00R\x03key\x12,\n" +
 	"\x05range\x18\x02 \x01(\v2\x14.kindred.v1.KeyRangeH\x00R\x05range\x12!\n" +
 	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\x12'\n" +
 	"\x0finclude_current\x18\x04 \x01(\bR\x0eincludeCurrent\x12\x1b\n" +
 	"\tomit_data\x18\x05 \x01(\bR\bomitData\x12C\n" +
-	"\vconsistency\x18\x06 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelH\x01R\vconsistency\x88\x01\x01B\b\n" +
+	"\vconsistency\x18\x06 \x01(\x0e2\x1c.kindred.v1.ConsistencyLevelH\x01R\vconsistency\x88\x01\x01\x12(\n" +
+	"\rreport_expiry\x18\a \x01(\bH\x02R\freportExpiry\x88\x01\x01B\b\n" +
 	"\x06targetB\x0e\n" +
-	"\f_consistency\"\xd0\x01\n" +
+	"\f_consistencyB\x10\n" +
+	"\x0e_report_expiry\"\x8c\x02\n" +
 	"\rWatchResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.kindred.v1.KeyChangeR\achanges\x12\x10\n" +
 	"\x03gap\x18\x02 \x01(\bR\x03gap\x12\x16\n" +
 	"\x06synced\x18\x03 \x01(\bR\x06synced\x12A\n" +
 	"\x0ecomplete_until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\rcompleteUntil\x12!\n" +
-	"\fresume_token\x18\x05 \x01(\fR\vresumeToken\"y\n" +
+	"\fresume_token\x18\x05 \x01(\fR\vresumeToken\x12(\n" +
+	"\rreport_expiry\x18\x06 \x01(\bH\x00R\freportExpiry\x88\x01\x01B\x10\n" +
+	"\x0e_report_expiry\"y\n" +
 	"\tKeyChange\x12!\n" +
 	"\x03key\x18\x01 \x01(\v2\x0f.kindred.v1.KeyR\x03key\x12-\n" +
 	"\x05state\x18\x02 \x01(\v2\x17.kindred.v1.GetResponseR\x05state\x12\x1a\n" +
@@ -396,6 +421,7 @@ func file_kindred_v1_watch_proto_init() {
 		(*WatchRequest_Key)(nil),
 		(*WatchRequest_Range)(nil),
 	}
+	file_kindred_v1_watch_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

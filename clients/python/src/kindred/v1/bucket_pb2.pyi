@@ -126,8 +126,8 @@ class Bucket(_message.Message):
     max_value_bytes: _builtins.int
     """The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting."""
     leader_region: _builtins.str
-    """The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
-    cluster has no regions.
+    """The region whose replicas normally lead the keys of a linearizable bucket. It is empty if the bucket isn't
+    linearizable or the cluster has no regions.
     """
     @_builtins.property
     def default_ttl(self) -> _duration_pb2.Duration:
@@ -135,8 +135,8 @@ class Bucket(_message.Message):
 
     @_builtins.property
     def copies(self) -> _containers.ScalarMap[_builtins.str, _builtins.int]:
-        """The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
-        regions.
+        """The number of replicas in each region that stores the bucket. The numbers add up to `replication`. The map is empty
+        if the cluster has no regions.
         """
 
     def __init__(

@@ -171,20 +171,22 @@ class PlanChangeRequest(_message.Message):
     REGIONS_LOST_FIELD_NUMBER: _builtins.int
     CONFIRM_FIELD_NUMBER: _builtins.int
     name_region: _builtins.str
-    """Puts all members and all copies of a cluster without regions into a region with this name. No data moves. You can't
-    undo this change or combine it with another one.
+    """Creates the first region of a cluster that has none. All existing members and copies are assigned to a region with
+    this name. No data moves. You can't undo this change or combine it with another one.
     """
     level: _types_pb2.ConsistencyLevel.ValueType
-    """The default level of the buckets that gain their second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
-    replaces their default read and write levels if those are one of these three, as soon as the change starts.
-    Required if a bucket that isn't linearizable gains its second region.
+    """The default consistency level for buckets that gain a second region: `QUORUM`, `LOCAL_QUORUM` or `EACH_QUORUM`. It
+    replaces a bucket's default read or write level only if that level is also one of these three. The new level takes
+    effect as soon as the change starts. This field is required if a non-linearizable bucket gains a second region.
     """
     regions_lost: _builtins.bool
     """Whether the regions in `remove_regions` are permanently lost, along with the writes that they haven't replicated
     yet. Their members must be down. Requires `confirm`.
     """
     confirm: _builtins.str
-    """The name of the cluster. Required with `regions_lost`, and if `lost` lists all members of a region that has copies."""
+    """The name of the cluster, as confirmation. It is required if you set `regions_lost`. It is also required if `lost`
+    lists all members of a region that has copies.
+    """
     @_builtins.property
     def add(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The IDs of waiting nodes to add."""
@@ -213,7 +215,9 @@ class PlanChangeRequest(_message.Message):
 
     @_builtins.property
     def copies(self) -> _containers.MessageMap[_builtins.str, Global___RegionCopies]:
-        """New copies by bucket name. The name `*` stands for every bucket that has no entry of its own."""
+        """The new number of replicas in each region, by bucket name. The name `*` stands for every bucket that has no entry
+        of its own.
+        """
 
     @_builtins.property
     def remove_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -530,7 +534,9 @@ class ApplyChangeResponse(_message.Message):
     map_number: _builtins.int
     """The map version in which the change starts."""
     is_complete: _builtins.bool
-    """Whether the change is already complete, because it only named the cluster's region. It is unset otherwise."""
+    """True if the change is already complete, which happens when it only sets `name_region`. Otherwise, this field is
+    unset.
+    """
     def __init__(
         self,
         *,

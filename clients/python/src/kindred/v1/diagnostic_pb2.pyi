@@ -265,8 +265,8 @@ class GetClusterHealthRequest(_message.Message):
     """
     @_builtins.property
     def node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
-        100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
+        """The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+        An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
         """
 
     def __init__(

@@ -944,7 +944,7 @@ Global___BatchGetResponse: _TypeAlias = BatchGetResponse  # noqa: Y015
 
 @_typing.final
 class Mutation(_message.Message):
-    """One write in a batch."""
+    """One write in a batch or a transaction."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1062,6 +1062,255 @@ class BatchWriteResponse(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType_result) -> _WhichOneofReturnType_result | None: ...
 
 Global___BatchWriteResponse: _TypeAlias = BatchWriteResponse  # noqa: Y015
+
+@_typing.final
+class TransactRequest(_message.Message):
+    """---- Transactions -------------------------------------------------------------------------
+
+    A request to check and change keys atomically. It must name 1 to 100 different keys, all in the same linearizable
+    bucket. The message can be at most 4 MiB. A larger transaction fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CHECKS_FIELD_NUMBER: _builtins.int
+    MUTATIONS_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    LEASE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def checks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Check]:
+        """A list of up to 100 checks, which see the keys as they were before any mutation. If a check fails, nothing is
+        written. A key can have several checks. A check requires permission to read its key.
+        """
+
+    @_builtins.property
+    def mutations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Mutation]:
+        """The writes to perform, at most one for each key. A mutation can't have its own condition, context, blind write
+        mode, options or running total, and it can't set `return_current` or `keeps_later`.
+        """
+
+    @_builtins.property
+    def options(self) -> _types_pb2.WriteOptions:
+        """The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
+        the original outcome instead of running the transaction again. Default: the server generates a request ID, so
+        the transaction is not safe to resend.
+        """
+
+    @_builtins.property
+    def lease(self) -> Global___Lease:
+        """A lease that must be alive for the transaction to be applied. Every put is attached to the lease, and can't have
+        its own expiration time. A lease requires permission to read its key. Default: none.
+        """
+
+    def __init__(
+        self,
+        *,
+        checks: _abc.Iterable[Global___Check] | None = ...,
+        mutations: _abc.Iterable[Global___Mutation] | None = ...,
+        options: _types_pb2.WriteOptions | None = ...,
+        lease: Global___Lease | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["lease", b"lease", "options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "lease", b"lease", "mutations", b"mutations", "options", b"options"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TransactRequest: _TypeAlias = TransactRequest  # noqa: Y015
+
+@_typing.final
+class Check(_message.Message):
+    """A requirement that one key must meet for a transaction to be applied."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    CONDITION_FIELD_NUMBER: _builtins.int
+    AT_LEAST_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def key(self) -> _types_pb2.Key:
+        """The key to check. Required."""
+
+    @_builtins.property
+    def condition(self) -> Global___Condition:
+        """Requires that the key meets a condition."""
+
+    @_builtins.property
+    def at_least(self) -> Global___CounterBound:
+        """Requires that a counter is greater than or equal to a number. A missing counter counts as zero."""
+
+    def __init__(
+        self,
+        *,
+        key: _types_pb2.Key | None = ...,
+        condition: Global___Condition | None = ...,
+        at_least: Global___CounterBound | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["at_least", b"at_least", "condition", b"condition", "key", b"key", "test", b"test"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_least", b"at_least", "condition", b"condition", "key", b"key", "test", b"test"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_test: _TypeAlias = _typing.Literal["condition", "at_least"]  # noqa: Y015
+    _WhichOneofArgType_test: _TypeAlias = _typing.Literal["test", b"test"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_test) -> _WhichOneofReturnType_test | None: ...
+
+Global___Check: _TypeAlias = Check  # noqa: Y015
+
+@_typing.final
+class CounterBound(_message.Message):
+    """A lower bound on a counter."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PATH_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    value: _builtins.int
+    """The lowest value that passes the check. Default: 0."""
+    @_builtins.property
+    def path(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value."""
+
+    def __init__(
+        self,
+        *,
+        path: _abc.Iterable[_builtins.str] | None = ...,
+        value: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["path", b"path", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CounterBound: _TypeAlias = CounterBound  # noqa: Y015
+
+@_typing.final
+class Lease(_message.Message):
+    """A key with a TTL, such as a lock, that other keys are attached to. The attached keys exist only as long as the lease
+    key stays at one revision. `Touch` keeps the revision, so it renews the lease. Any other write ends the lease, and so
+    does expiry.
+
+    A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
+    and a touch of that key is rejected.
+    """
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    REVISION_FIELD_NUMBER: _builtins.int
+    revision: _builtins.int
+    """The revision of the lease key, which is a lock's fencing token. Required."""
+    @_builtins.property
+    def key(self) -> _types_pb2.Key:
+        """The lease key. It must be in the transaction's bucket, must have a TTL, and can't be attached to another lease.
+        The transaction can't write it. Required.
+        """
+
+    def __init__(
+        self,
+        *,
+        key: _types_pb2.Key | None = ...,
+        revision: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["key", b"key"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "revision", b"revision"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Lease: _TypeAlias = Lease  # noqa: Y015
+
+@_typing.final
+class TransactResponse(_message.Message):
+    """The outcome of a transaction. It is final, whether or not the transaction was applied."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    APPLIED_FIELD_NUMBER: _builtins.int
+    FAILED_CHECK_FIELD_NUMBER: _builtins.int
+    REVISIONS_FIELD_NUMBER: _builtins.int
+    REPLAYED_FIELD_NUMBER: _builtins.int
+    applied: _builtins.bool
+    """Whether the mutations were applied. False means that a check failed or the lease has ended."""
+    failed_check: _builtins.int
+    """The zero-based position of the first check that failed. It is unset if the transaction was applied or the lease
+    has ended.
+    """
+    replayed: _builtins.bool
+    """Whether this is the outcome of an earlier call with the same request ID."""
+    @_builtins.property
+    def revisions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The new revision of each mutation's key, in the order of the mutations. The list is empty if the transaction was
+        not applied or if `replayed` is true.
+        """
+
+    def __init__(
+        self,
+        *,
+        applied: _builtins.bool = ...,
+        failed_check: _builtins.int | None = ...,
+        revisions: _abc.Iterable[_builtins.int] | None = ...,
+        replayed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check", "failed_check", b"failed_check"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check", "applied", b"applied", "failed_check", b"failed_check", "replayed", b"replayed", "revisions", b"revisions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__failed_check: _TypeAlias = _typing.Literal["failed_check"]  # noqa: Y015
+    _WhichOneofArgType__failed_check: _TypeAlias = _typing.Literal["_failed_check", b"_failed_check"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__failed_check) -> _WhichOneofReturnType__failed_check | None: ...
+
+Global___TransactResponse: _TypeAlias = TransactResponse  # noqa: Y015
+
+@_typing.final
+class TransactGetRequest(_message.Message):
+    """A request to read several keys at a single instant."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEYS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def keys(self) -> _containers.RepeatedCompositeFieldContainer[_types_pb2.Key]:
+        """A list of 1 to 100 keys, all in the same linearizable bucket. Duplicates are allowed. If the list is longer, or if
+        the values total more than 4 MiB, the call fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+        """
+
+    def __init__(
+        self,
+        *,
+        keys: _abc.Iterable[_types_pb2.Key] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keys", b"keys"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TransactGetRequest: _TypeAlias = TransactGetRequest  # noqa: Y015
+
+@_typing.final
+class TransactGetResponse(_message.Message):
+    """The states of several keys at a single instant."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULTS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___GetResponse]:
+        """The state of each key, in the order of `TransactGetRequest.keys`."""
+
+    def __init__(
+        self,
+        *,
+        results: _abc.Iterable[Global___GetResponse] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TransactGetResponse: _TypeAlias = TransactGetResponse  # noqa: Y015
 
 @_typing.final
 class PipelineRequest(_message.Message):

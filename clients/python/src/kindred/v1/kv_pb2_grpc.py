@@ -89,6 +89,16 @@ class KeyValueServiceStub(object):
                 request_serializer=kindred_dot_v1_dot_kv__pb2.GetWriteOutcomeRequest.SerializeToString,
                 response_deserializer=kindred_dot_v1_dot_kv__pb2.GetWriteOutcomeResponse.FromString,
                 _registered_method=True)
+        self.Transact = channel.unary_unary(
+                '/kindred.v1.KeyValueService/Transact',
+                request_serializer=kindred_dot_v1_dot_kv__pb2.TransactRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_kv__pb2.TransactResponse.FromString,
+                _registered_method=True)
+        self.TransactGet = channel.unary_unary(
+                '/kindred.v1.KeyValueService/TransactGet',
+                request_serializer=kindred_dot_v1_dot_kv__pb2.TransactGetRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_kv__pb2.TransactGetResponse.FromString,
+                _registered_method=True)
 
 
 class KeyValueServiceServicer(object):
@@ -177,6 +187,23 @@ class KeyValueServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Transact(self, request, context):
+        """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+        are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+        only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+        until every member of the cluster runs release 0.4.0 or later.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def TransactGet(self, request, context):
+        """Reads several keys of one linearizable bucket as they were at a single instant.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_KeyValueServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -229,6 +256,16 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
                     servicer.GetWriteOutcome,
                     request_deserializer=kindred_dot_v1_dot_kv__pb2.GetWriteOutcomeRequest.FromString,
                     response_serializer=kindred_dot_v1_dot_kv__pb2.GetWriteOutcomeResponse.SerializeToString,
+            ),
+            'Transact': grpc.unary_unary_rpc_method_handler(
+                    servicer.Transact,
+                    request_deserializer=kindred_dot_v1_dot_kv__pb2.TransactRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_kv__pb2.TransactResponse.SerializeToString,
+            ),
+            'TransactGet': grpc.unary_unary_rpc_method_handler(
+                    servicer.TransactGet,
+                    request_deserializer=kindred_dot_v1_dot_kv__pb2.TransactGetRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_kv__pb2.TransactGetResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -506,6 +543,60 @@ class KeyValueService(object):
             '/kindred.v1.KeyValueService/GetWriteOutcome',
             kindred_dot_v1_dot_kv__pb2.GetWriteOutcomeRequest.SerializeToString,
             kindred_dot_v1_dot_kv__pb2.GetWriteOutcomeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Transact(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kindred.v1.KeyValueService/Transact',
+            kindred_dot_v1_dot_kv__pb2.TransactRequest.SerializeToString,
+            kindred_dot_v1_dot_kv__pb2.TransactResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def TransactGet(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kindred.v1.KeyValueService/TransactGet',
+            kindred_dot_v1_dot_kv__pb2.TransactGetRequest.SerializeToString,
+            kindred_dot_v1_dot_kv__pb2.TransactGetResponse.FromString,
             options,
             channel_credentials,
             insecure,

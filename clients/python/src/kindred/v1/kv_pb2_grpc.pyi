@@ -72,6 +72,14 @@ class KeyValueServiceStub:
     """
     GetWriteOutcome: _grpc.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
+    Transact: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]
+    """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+    are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+    only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+    until every member of the cluster runs release 0.4.0 or later.
+    """
+    TransactGet: _grpc.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]
+    """Reads several keys of one linearizable bucket as they were at a single instant."""
 
 @_typing.type_check_only
 class KeyValueServiceAsyncStub(KeyValueServiceStub):
@@ -117,6 +125,14 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """
     GetWriteOutcome: _aio.UnaryUnaryMultiCallable[_kv_pb2.GetWriteOutcomeRequest, _kv_pb2.GetWriteOutcomeResponse]  # type: ignore[assignment]
     """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
+    Transact: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactRequest, _kv_pb2.TransactResponse]  # type: ignore[assignment]
+    """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+    are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+    only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+    until every member of the cluster runs release 0.4.0 or later.
+    """
+    TransactGet: _aio.UnaryUnaryMultiCallable[_kv_pb2.TransactGetRequest, _kv_pb2.TransactGetResponse]  # type: ignore[assignment]
+    """Reads several keys of one linearizable bucket as they were at a single instant."""
 
 class KeyValueServiceServicer:
     """Reads and writes keys. Any node can serve any request, so a client needs only one address.
@@ -209,5 +225,23 @@ class KeyValueServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_kv_pb2.GetWriteOutcomeResponse, _abc.Awaitable[_kv_pb2.GetWriteOutcomeResponse]]:
         """Checks whether the write with a given request ID was applied. Use it when the response to a write was lost."""
+
+    def Transact(
+        self,
+        request: _kv_pb2.TransactRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_kv_pb2.TransactResponse, _abc.Awaitable[_kv_pb2.TransactResponse]]:
+        """Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+        are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+        only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+        until every member of the cluster runs release 0.4.0 or later.
+        """
+
+    def TransactGet(
+        self,
+        request: _kv_pb2.TransactGetRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_kv_pb2.TransactGetResponse, _abc.Awaitable[_kv_pb2.TransactGetResponse]]:
+        """Reads several keys of one linearizable bucket as they were at a single instant."""
 
 def add_KeyValueServiceServicer_to_server(servicer: KeyValueServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -98,8 +98,8 @@ class StartDeleteRequest(_message.Message):
     """The maximum number of keys to delete per second. Default: 0, which uses the node's setting."""
     local: _builtins.bool
     """Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
-    regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
-    linearizable bucket or in a cluster without regions. Default: false.
+    regions are unreachable, but it doesn't delete any writes from those regions that have not arrived yet. This field
+    has no effect on a linearizable bucket or in a cluster without regions. Default: false.
     """
     @_builtins.property
     def range(self) -> _types_pb2.KeyRange:
@@ -169,9 +169,10 @@ class StartBarrierRequest(_message.Message):
     """The region that must catch up. Required."""
     @_builtins.property
     def without_node_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
-        each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
-        and promises nothing about the skipped members' own data. Default: none.
+        """The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
+        minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
+        cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
+        skipped members. Default: none.
         """
 
     @_builtins.property

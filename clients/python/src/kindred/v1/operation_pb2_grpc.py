@@ -99,9 +99,9 @@ class OperationServiceServicer(object):
 
     def StartBarrier(self, request, context):
         """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-        every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-        run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-        is unreachable, the operation fails, and its error names the member.
+        every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+        already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+        unreachable, the operation fails, and its error names the member.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

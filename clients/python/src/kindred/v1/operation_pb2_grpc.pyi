@@ -48,9 +48,9 @@ class OperationServiceStub:
     """
     StartBarrier: _grpc.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]
     """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-    every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-    run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-    is unreachable, the operation fails, and its error names the member.
+    every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+    already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+    unreachable, the operation fails, and its error names the member.
     """
     GetOperation: _grpc.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]
     """Returns one operation."""
@@ -84,9 +84,9 @@ class OperationServiceAsyncStub(OperationServiceStub):
     """
     StartBarrier: _aio.UnaryUnaryMultiCallable[_operation_pb2.StartBarrierRequest, _operation_pb2.StartBarrierResponse]  # type: ignore[assignment]
     """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-    every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-    run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-    is unreachable, the operation fails, and its error names the member.
+    every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+    already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+    unreachable, the operation fails, and its error names the member.
     """
     GetOperation: _aio.UnaryUnaryMultiCallable[_operation_pb2.GetOperationRequest, _operation_pb2.GetOperationResponse]  # type: ignore[assignment]
     """Returns one operation."""
@@ -132,9 +132,9 @@ class OperationServiceServicer:
         context: _ServicerContext,
     ) -> _typing.Union[_operation_pb2.StartBarrierResponse, _abc.Awaitable[_operation_pb2.StartBarrierResponse]]:
         """Starts a barrier for a planned failover. When the operation is done, every replica in the region durably holds
-        every write to its keys that was acknowledged before this call. Any member can run a barrier, and up to eight can
-        run on a member at once. Beyond that, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member
-        is unreachable, the operation fails, and its error names the member.
+        every write to its keys that was acknowledged before this call. Any member can run a barrier. If the member is
+        already running eight barriers, the call fails with `FAILED_PRECONDITION` (`OPERATION_RUNNING`). If a member is
+        unreachable, the operation fails, and its error names the member.
         """
 
     def GetOperation(

@@ -22,6 +22,30 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _SlowCause:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _SlowCauseEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_SlowCause.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    SLOW_CAUSE_UNSPECIFIED: _SlowCause.ValueType  # 0
+    """Never sent."""
+    SLOW_CAUSE_DISK: _SlowCause.ValueType  # 1
+    """The node's disk is slow or hung."""
+    SLOW_CAUSE_UNRESPONSIVE: _SlowCause.ValueType  # 2
+    """The node responds late or not at all. It may be paused, short of CPU, or behind a network link that drops packets."""
+
+class SlowCause(_SlowCause, metaclass=_SlowCauseEnumTypeWrapper):
+    """Why a node is slow."""
+
+SLOW_CAUSE_UNSPECIFIED: SlowCause.ValueType  # 0
+"""Never sent."""
+SLOW_CAUSE_DISK: SlowCause.ValueType  # 1
+"""The node's disk is slow or hung."""
+SLOW_CAUSE_UNRESPONSIVE: SlowCause.ValueType  # 2
+"""The node responds late or not at all. It may be paused, short of CPU, or behind a network link that drops packets."""
+Global___SlowCause: _TypeAlias = SlowCause  # noqa: Y015
+
 class _NodeState:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -53,6 +77,50 @@ NODE_STATE_FAILED: NodeState.ValueType  # 4
 Global___NodeState: _TypeAlias = NodeState  # noqa: Y015
 
 @_typing.final
+class ProbeRequest(_message.Message):
+    """A request for an immediate response."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProbeRequest: _TypeAlias = ProbeRequest  # noqa: Y015
+
+@_typing.final
+class ProbeResponse(_message.Message):
+    """The response to a probe."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLOCK_MICROS_FIELD_NUMBER: _builtins.int
+    clock_micros: _builtins.int
+    """The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
+    a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
+    earlier attempt is in flight.
+    """
+    def __init__(
+        self,
+        *,
+        clock_micros: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros", "clock_micros", b"clock_micros"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros", "clock_micros", b"clock_micros"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__clock_micros: _TypeAlias = _typing.Literal["clock_micros"]  # noqa: Y015
+    _WhichOneofArgType__clock_micros: _TypeAlias = _typing.Literal["_clock_micros", b"_clock_micros"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__clock_micros) -> _WhichOneofReturnType__clock_micros | None: ...
+
+Global___ProbeResponse: _TypeAlias = ProbeResponse  # noqa: Y015
+
+@_typing.final
 class Node(_message.Message):
     """One node in the cluster."""
 
@@ -75,6 +143,7 @@ class Node(_message.Message):
     STATE_REASON_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
     CONSOLE_URL_FIELD_NUMBER: _builtins.int
+    SLOW_CAUSE_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """The node's configured ID, which is unique in the cluster."""
     address: _builtins.str
@@ -109,6 +178,8 @@ class Node(_message.Message):
     """The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
     It is unset if the responding node doesn't serve the console.
     """
+    slow_cause: Global___SlowCause.ValueType
+    """Why the node is slow, as the responding node sees it. It is unset unless the node has been slow for five seconds."""
     @_builtins.property
     def tokens(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ring tokens of the node's virtual nodes, in ascending order. Each token is written as 16 lowercase hexadecimal
@@ -154,14 +225,20 @@ class Node(_message.Message):
         state_reason: _builtins.str = ...,
         incarnation: _builtins.int = ...,
         console_url: _builtins.str | None = ...,
+        slow_cause: Global___SlowCause.ValueType | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_console_url", b"_console_url", "clock_skew", b"clock_skew", "console_url", b"console_url", "last_heartbeat_ago", b"last_heartbeat_ago", "up_since", b"up_since"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_console_url", b"_console_url", "_slow_cause", b"_slow_cause", "clock_skew", b"clock_skew", "console_url", b"console_url", "last_heartbeat_ago", b"last_heartbeat_ago", "slow_cause", b"slow_cause", "up_since", b"up_since"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_console_url", b"_console_url", "address", b"address", "clock_skew", b"clock_skew", "console_url", b"console_url", "datacenter", b"datacenter", "id", b"id", "incarnation", b"incarnation", "last_heartbeat_ago", b"last_heartbeat_ago", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "phi", b"phi", "state", b"state", "state_reason", b"state_reason", "tokens", b"tokens", "up_since", b"up_since", "version", b"version", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_console_url", b"_console_url", "_slow_cause", b"_slow_cause", "address", b"address", "clock_skew", b"clock_skew", "console_url", b"console_url", "datacenter", b"datacenter", "id", b"id", "incarnation", b"incarnation", "last_heartbeat_ago", b"last_heartbeat_ago", "owned_fraction", b"owned_fraction", "peer_address", b"peer_address", "phi", b"phi", "slow_cause", b"slow_cause", "state", b"state", "state_reason", b"state_reason", "tokens", b"tokens", "up_since", b"up_since", "version", b"version", "weight", b"weight", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__console_url: _TypeAlias = _typing.Literal["console_url"]  # noqa: Y015
     _WhichOneofArgType__console_url: _TypeAlias = _typing.Literal["_console_url", b"_console_url"]  # noqa: Y015
+    _WhichOneofReturnType__slow_cause: _TypeAlias = _typing.Literal["slow_cause"]  # noqa: Y015
+    _WhichOneofArgType__slow_cause: _TypeAlias = _typing.Literal["_slow_cause", b"_slow_cause"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__console_url) -> _WhichOneofReturnType__console_url | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__slow_cause) -> _WhichOneofReturnType__slow_cause | None: ...
 
 Global___Node: _TypeAlias = Node  # noqa: Y015
 
@@ -275,8 +352,8 @@ class RegionStatus(_message.Message):
     """Whether the node is ready for requests, as its readiness check reports."""
     @_builtins.property
     def lags(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegionLag]:
-        """One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
-        covers all writes at quorum levels. The list is empty if the node stores no keys.
+        """One entry for each region that stores any of the node's keys, including the node's own region, sorted by region.
+        The largest lag covers all writes at quorum levels. The list is empty if the node stores no keys.
         """
 
     def __init__(
@@ -306,9 +383,10 @@ class RegionLag(_message.Message):
     """The source region."""
     @_builtins.property
     def lag(self) -> _duration_pb2.Duration:
-        """For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
-        this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
-        yet, for example after a restart. Treat an unset value as infinite.
+        """The upper bound on the lag. If a majority of a key's replicas in the source region had a write this long ago, the
+        node has that write too. This applies to every key that the node stores. The value keeps growing while the regions
+        are disconnected. It is unset if no bound has been proven yet, for example after a restart. Treat an unset value as
+        infinite.
         """
 
     def __init__(
@@ -474,13 +552,13 @@ class GetPlacementRequest(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     ALL_REGIONS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
-    """The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
-    bucket.
+    """The name of the bucket. In a cluster without regions, buckets with the same replication factor have the same table.
+    Default: the `default` bucket.
     """
     all_regions: _builtins.bool
-    """Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
-    region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
-    bucket always covers all regions. Default: false.
+    """Whether to list the replicas in all regions. If false, the table lists only the replicas in the responding node's
+    region. Requests that you route with the table then stay in that region, so local consistency levels keep their
+    meaning. The table of a linearizable bucket always covers all regions. Default: false.
     """
     def __init__(
         self,

@@ -234,3 +234,79 @@ class TopologyService(object):
             timeout,
             metadata,
             _registered_method=True)
+
+
+class ProbeServiceStub(object):
+    """Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control.
+    """
+
+    def __init__(self, channel):
+        """Constructor.
+
+        Args:
+            channel: A grpc.Channel.
+        """
+        self.Probe = channel.unary_unary(
+                '/kindred.v1.ProbeService/Probe',
+                request_serializer=kindred_dot_v1_dot_topology__pb2.ProbeRequest.SerializeToString,
+                response_deserializer=kindred_dot_v1_dot_topology__pb2.ProbeResponse.FromString,
+                _registered_method=True)
+
+
+class ProbeServiceServicer(object):
+    """Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control.
+    """
+
+    def Probe(self, request, context):
+        """Responds immediately, without using the disk or another node.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+
+def add_ProbeServiceServicer_to_server(servicer, server):
+    rpc_method_handlers = {
+            'Probe': grpc.unary_unary_rpc_method_handler(
+                    servicer.Probe,
+                    request_deserializer=kindred_dot_v1_dot_topology__pb2.ProbeRequest.FromString,
+                    response_serializer=kindred_dot_v1_dot_topology__pb2.ProbeResponse.SerializeToString,
+            ),
+    }
+    generic_handler = grpc.method_handlers_generic_handler(
+            'kindred.v1.ProbeService', rpc_method_handlers)
+    server.add_generic_rpc_handlers((generic_handler,))
+    server.add_registered_method_handlers('kindred.v1.ProbeService', rpc_method_handlers)
+
+
+ # This class is part of an EXPERIMENTAL API.
+class ProbeService(object):
+    """Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control.
+    """
+
+    @staticmethod
+    def Probe(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kindred.v1.ProbeService/Probe',
+            kindred_dot_v1_dot_topology__pb2.ProbeRequest.SerializeToString,
+            kindred_dot_v1_dot_topology__pb2.ProbeResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)

@@ -103,3 +103,33 @@ class TopologyServiceServicer:
         """
 
 def add_TopologyServiceServicer_to_server(servicer: TopologyServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
+
+class ProbeServiceStub:
+    """Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control."""
+
+    @_typing.overload
+    def __new__(cls, channel: _grpc.Channel) -> _Self: ...
+    @_typing.overload
+    def __new__(cls, channel: _aio.Channel) -> ProbeServiceAsyncStub: ...
+    Probe: _grpc.UnaryUnaryMultiCallable[_topology_pb2.ProbeRequest, _topology_pb2.ProbeResponse]
+    """Responds immediately, without using the disk or another node."""
+
+@_typing.type_check_only
+class ProbeServiceAsyncStub(ProbeServiceStub):
+    """Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control."""
+
+    def __init__(self, channel: _aio.Channel) -> None: ...
+    Probe: _aio.UnaryUnaryMultiCallable[_topology_pb2.ProbeRequest, _topology_pb2.ProbeResponse]  # type: ignore[assignment]
+    """Responds immediately, without using the disk or another node."""
+
+class ProbeServiceServicer:
+    """Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control."""
+
+    def Probe(
+        self,
+        request: _topology_pb2.ProbeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_topology_pb2.ProbeResponse, _abc.Awaitable[_topology_pb2.ProbeResponse]]:
+        """Responds immediately, without using the disk or another node."""
+
+def add_ProbeServiceServicer_to_server(servicer: ProbeServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -326,8 +326,8 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     node restarted. Code: `NOT_FOUND`.
     """
     ERROR_REASON_OPERATION_RUNNING: _ErrorReason.ValueType  # 27
-    """The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
-    finish, or cancel it. Code: `FAILED_PRECONDITION`.
+    """The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
+    barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     """
     ERROR_REASON_NOT_READY: _ErrorReason.ValueType  # 28
     """Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
@@ -345,6 +345,10 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     """The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
     than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
     was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
+    """
+    ERROR_REASON_LATE_WRITE: _ErrorReason.ValueType  # 40
+    """The write couldn't start between `WriteOptions.start_after_micros` and `WriteOptions.start_by_micros`, so this
+    attempt had no effect. Retry it without a start deadline. Code: `UNAVAILABLE`.
     """
 
 class ErrorReason(_ErrorReason, metaclass=_ErrorReasonEnumTypeWrapper):
@@ -430,8 +434,8 @@ ERROR_REASON_OPERATION_UNKNOWN: ErrorReason.ValueType  # 26
 node restarted. Code: `NOT_FOUND`.
 """
 ERROR_REASON_OPERATION_RUNNING: ErrorReason.ValueType  # 27
-"""The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
-finish, or cancel it. Code: `FAILED_PRECONDITION`.
+"""The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
+barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
 """
 ERROR_REASON_NOT_READY: ErrorReason.ValueType  # 28
 """Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
@@ -449,6 +453,10 @@ ERROR_REASON_WRITER_EXPIRED: ErrorReason.ValueType  # 31
 """The counter doesn't recognize `RunningTotal.writer_id`, because the key was deleted or the counter has more clients
 than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
 was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
+"""
+ERROR_REASON_LATE_WRITE: ErrorReason.ValueType  # 40
+"""The write couldn't start between `WriteOptions.start_after_micros` and `WriteOptions.start_by_micros`, so this
+attempt had no effect. Retry it without a start deadline. Code: `UNAVAILABLE`.
 """
 Global___ErrorReason: _TypeAlias = ErrorReason  # noqa: Y015
 
@@ -991,6 +999,8 @@ class WriteOptions(_message.Message):
     DURABILITY_FIELD_NUMBER: _builtins.int
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     RETRY_FIELD_NUMBER: _builtins.int
+    START_BY_MICROS_FIELD_NUMBER: _builtins.int
+    START_AFTER_MICROS_FIELD_NUMBER: _builtins.int
     consistency: Global___ConsistencyLevel.ValueType
     """A named consistency level. If it is unspecified, the write uses `Bucket.default_write`."""
     replicas: _builtins.int
@@ -1004,20 +1014,32 @@ class WriteOptions(_message.Message):
     request_id: _builtins.bytes
     """A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
     can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-    replica recognizes a retry if it received the first attempt, for as long as the written version exists and for a
-    short time afterward. A retry that isn't recognized can overwrite a newer value, unless it has a context. If you
-    reuse the ID for a different write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty,
-    in which case a retried write may be applied twice.
+    replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
+    written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
+    unless it has a context. If you reuse the ID for a different write, the call fails with `INVALID_ARGUMENT`
+    (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
     """
     retry: _builtins.bool
     """Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
     update (see `UpdateRequest.options`) or any write to a linearizable bucket. Default: false.
 
     In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-    second time, however often the key was written in between. If Kindred can't tell whether an earlier attempt was
-    applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
+    second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
+    was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
     still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
     with a revision condition or a context never overwrites a newer value, no matter when you retry it.
+    """
+    start_by_micros: _builtins.int
+    """The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
+    then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
+    waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
+    deadline.
+    """
+    start_after_micros: _builtins.int
+    """The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
+    Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
+    stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
+    (`LATE_WRITE`). Default: no earlier attempt.
     """
     def __init__(
         self,
@@ -1028,17 +1050,27 @@ class WriteOptions(_message.Message):
         durability: Global___Durability.ValueType = ...,
         request_id: _builtins.bytes = ...,
         retry: _builtins.bool | None = ...,
+        start_by_micros: _builtins.int | None = ...,
+        start_after_micros: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_retry", b"_retry", "consistency", b"consistency", "replicas", b"replicas", "retry", b"retry", "strength", b"strength"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_retry", b"_retry", "_start_after_micros", b"_start_after_micros", "_start_by_micros", b"_start_by_micros", "consistency", b"consistency", "replicas", b"replicas", "retry", b"retry", "start_after_micros", b"start_after_micros", "start_by_micros", b"start_by_micros", "strength", b"strength"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_retry", b"_retry", "consistency", b"consistency", "durability", b"durability", "handoff", b"handoff", "replicas", b"replicas", "request_id", b"request_id", "retry", b"retry", "strength", b"strength"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_retry", b"_retry", "_start_after_micros", b"_start_after_micros", "_start_by_micros", b"_start_by_micros", "consistency", b"consistency", "durability", b"durability", "handoff", b"handoff", "replicas", b"replicas", "request_id", b"request_id", "retry", b"retry", "start_after_micros", b"start_after_micros", "start_by_micros", b"start_by_micros", "strength", b"strength"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__retry: _TypeAlias = _typing.Literal["retry"]  # noqa: Y015
     _WhichOneofArgType__retry: _TypeAlias = _typing.Literal["_retry", b"_retry"]  # noqa: Y015
+    _WhichOneofReturnType__start_after_micros: _TypeAlias = _typing.Literal["start_after_micros"]  # noqa: Y015
+    _WhichOneofArgType__start_after_micros: _TypeAlias = _typing.Literal["_start_after_micros", b"_start_after_micros"]  # noqa: Y015
+    _WhichOneofReturnType__start_by_micros: _TypeAlias = _typing.Literal["start_by_micros"]  # noqa: Y015
+    _WhichOneofArgType__start_by_micros: _TypeAlias = _typing.Literal["_start_by_micros", b"_start_by_micros"]  # noqa: Y015
     _WhichOneofReturnType_strength: _TypeAlias = _typing.Literal["consistency", "replicas"]  # noqa: Y015
     _WhichOneofArgType_strength: _TypeAlias = _typing.Literal["strength", b"strength"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__retry) -> _WhichOneofReturnType__retry | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__start_after_micros) -> _WhichOneofReturnType__start_after_micros | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__start_by_micros) -> _WhichOneofReturnType__start_by_micros | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_strength) -> _WhichOneofReturnType_strength | None: ...
 
@@ -1211,7 +1243,8 @@ class ErrorDetail(_message.Message):
     """
     region: _builtins.str
     """The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
-    `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+    `answered` count only the replicas in that region. If the reason is `NOT_ENOUGH_REPLICAS`, `alive` also counts only
+    those replicas.
     """
     @_builtins.property
     def retry_after(self) -> _duration_pb2.Duration:

@@ -33,6 +33,7 @@ class WatchRequest(_message.Message):
     INCLUDE_CURRENT_FIELD_NUMBER: _builtins.int
     OMIT_DATA_FIELD_NUMBER: _builtins.int
     CONSISTENCY_FIELD_NUMBER: _builtins.int
+    REPORT_EXPIRY_FIELD_NUMBER: _builtins.int
     resume_token: _builtins.bytes
     """The `WatchResponse.resume_token` to resume from, at most 16 KiB. The token can come from any node, but it must come
     from a watch of the same target. Otherwise, the call fails with `INVALID_ARGUMENT`. Default: empty, which starts
@@ -49,6 +50,11 @@ class WatchRequest(_message.Message):
     `EACH_QUORUM`. `LOCAL_ONE` counts as `LOCAL_QUORUM`, and the other read levels count as `QUORUM`. The choice matters
     only in a cluster with regions, where a watch at `LOCAL_QUORUM` keeps working while other regions are unreachable.
     Default: `Bucket.default_read`.
+    """
+    report_expiry: _builtins.bool
+    """Whether to send `STATE_ABSENT` as soon as a watched key expires or its lease ends. This option requires
+    `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
+    all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
     """
     @_builtins.property
     def key(self) -> _types_pb2.Key:
@@ -69,17 +75,22 @@ class WatchRequest(_message.Message):
         include_current: _builtins.bool = ...,
         omit_data: _builtins.bool = ...,
         consistency: _types_pb2.ConsistencyLevel.ValueType | None = ...,
+        report_expiry: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_consistency", b"_consistency", "consistency", b"consistency", "key", b"key", "range", b"range", "target", b"target"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_consistency", b"_consistency", "_report_expiry", b"_report_expiry", "consistency", b"consistency", "key", b"key", "range", b"range", "report_expiry", b"report_expiry", "target", b"target"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_consistency", b"_consistency", "consistency", b"consistency", "include_current", b"include_current", "key", b"key", "omit_data", b"omit_data", "range", b"range", "resume_token", b"resume_token", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_consistency", b"_consistency", "_report_expiry", b"_report_expiry", "consistency", b"consistency", "include_current", b"include_current", "key", b"key", "omit_data", b"omit_data", "range", b"range", "report_expiry", b"report_expiry", "resume_token", b"resume_token", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__consistency: _TypeAlias = _typing.Literal["consistency"]  # noqa: Y015
     _WhichOneofArgType__consistency: _TypeAlias = _typing.Literal["_consistency", b"_consistency"]  # noqa: Y015
+    _WhichOneofReturnType__report_expiry: _TypeAlias = _typing.Literal["report_expiry"]  # noqa: Y015
+    _WhichOneofArgType__report_expiry: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry"]  # noqa: Y015
     _WhichOneofReturnType_target: _TypeAlias = _typing.Literal["key", "range"]  # noqa: Y015
     _WhichOneofArgType_target: _TypeAlias = _typing.Literal["target", b"target"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__consistency) -> _WhichOneofReturnType__consistency | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__report_expiry) -> _WhichOneofReturnType__report_expiry | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType_target) -> _WhichOneofReturnType_target | None: ...
 
@@ -96,6 +107,7 @@ class WatchResponse(_message.Message):
     SYNCED_FIELD_NUMBER: _builtins.int
     COMPLETE_UNTIL_FIELD_NUMBER: _builtins.int
     RESUME_TOKEN_FIELD_NUMBER: _builtins.int
+    REPORT_EXPIRY_FIELD_NUMBER: _builtins.int
     gap: _builtins.bool
     """Whether the watch may have missed changes before this message. If you set `include_current`, the server then
     resends all existing keys. If a key has not been resent by the time `synced` is true, the key no longer exists. If
@@ -111,6 +123,10 @@ class WatchResponse(_message.Message):
     """A token for resuming the watch after this message. It is always set. The token stays usable as long as the replicas
     retain all later changes. The `watch` section of the configuration controls how long they do so. If the token is
     too old, the resumed watch starts with a gap.
+    """
+    report_expiry: _builtins.bool
+    """Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+    older than release 0.4.0 ignore that option and leave this field unset.
     """
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyChange]:
@@ -133,12 +149,15 @@ class WatchResponse(_message.Message):
         synced: _builtins.bool = ...,
         complete_until: _timestamp_pb2.Timestamp | None = ...,
         resume_token: _builtins.bytes = ...,
+        report_expiry: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["complete_until", b"complete_until"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry", "complete_until", b"complete_until", "report_expiry", b"report_expiry"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "complete_until", b"complete_until", "gap", b"gap", "resume_token", b"resume_token", "synced", b"synced"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry", "changes", b"changes", "complete_until", b"complete_until", "gap", b"gap", "report_expiry", b"report_expiry", "resume_token", b"resume_token", "synced", b"synced"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__report_expiry: _TypeAlias = _typing.Literal["report_expiry"]  # noqa: Y015
+    _WhichOneofArgType__report_expiry: _TypeAlias = _typing.Literal["_report_expiry", b"_report_expiry"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__report_expiry) -> _WhichOneofReturnType__report_expiry | None: ...
 
 Global___WatchResponse: _TypeAlias = WatchResponse  # noqa: Y015
 

@@ -230,22 +230,34 @@ pub struct WriteOptions {
     pub durability: i32,
     /// A random ID of exactly 16 bytes, chosen by the client. Use the same ID for every retry of a write, so that Kindred
     /// can recognize the retry instead of applying it again. For linearizable buckets, see `retry`. In other buckets, a
-    /// replica recognizes a retry if it received the first attempt, for as long as the written version exists and for a
-    /// short time afterward. A retry that isn't recognized can overwrite a newer value, unless it has a context. If you
-    /// reuse the ID for a different write, the call fails with `INVALID_ARGUMENT` (`REQUEST_ID_REUSED`). Default: empty,
-    /// in which case a retried write may be applied twice.
+    /// replica recognizes a retry if it received the first attempt. The replica remembers the ID for as long as the
+    /// written version exists, and for a short time afterward. A retry that isn't recognized can overwrite a newer value,
+    /// unless it has a context. If you reuse the ID for a different write, the call fails with `INVALID_ARGUMENT`
+    /// (`REQUEST_ID_REUSED`). Default: empty, in which case a retried write may be applied twice.
     #[prost(bytes="bytes", tag="5")]
     pub request_id: ::prost::bytes::Bytes,
     /// Marks the write as a possible retry of an earlier attempt with the same `request_id`. Set it when you retry an
     /// update (see `UpdateRequest.options`) or any write to a linearizable bucket. Default: false.
     ///
     /// In a linearizable bucket, a marked retry that arrives within 10 minutes of the first attempt is never applied a
-    /// second time, however often the key was written in between. If Kindred can't tell whether an earlier attempt was
-    /// applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
+    /// second time, no matter how often the key was written in between. If Kindred can't tell whether an earlier attempt
+    /// was applied, the call fails with `ABORTED` (`REQUEST_FORGOTTEN`). A later retry is recognized as long as a replica
     /// still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
     /// with a revision condition or a context never overwrites a newer value, no matter when you retry it.
     #[prost(bool, optional, tag="7")]
     pub retry: ::core::option::Option<bool>,
+    /// The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
+    /// then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
+    /// waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
+    /// deadline.
+    #[prost(uint64, optional, tag="8")]
+    pub start_by_micros: ::core::option::Option<u64>,
+    /// The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
+    /// Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
+    /// stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
+    /// (`LATE_WRITE`). Default: no earlier attempt.
+    #[prost(uint64, optional, tag="9")]
+    pub start_after_micros: ::core::option::Option<u64>,
     /// How many replicas must acknowledge the write. The write is always sent to all N replicas. Default:
     /// `Bucket.default_write`.
     #[prost(oneof="write_options::Strength", tags="1, 2")]
@@ -374,7 +386,8 @@ pub struct ErrorDetail {
     #[prost(string, tag="11")]
     pub field: ::prost::alloc::string::String,
     /// The region that has too few replicas for `LOCAL_ONE`, `LOCAL_QUORUM` or `EACH_QUORUM`. If it is set, `required` and
-    /// `answered` count only the replicas in that region. For `NOT_ENOUGH_REPLICAS`, so does `alive`.
+    /// `answered` count only the replicas in that region. If the reason is `NOT_ENOUGH_REPLICAS`, `alive` also counts only
+    /// those replicas.
     #[prost(string, optional, tag="12")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -706,8 +719,8 @@ pub enum ErrorReason {
     /// The node has no long-running operation with this ID. The operation never existed, is too old, or started before the
     /// node restarted. Code: `NOT_FOUND`.
     OperationUnknown = 26,
-    /// The node is already running an operation of this kind, and only one can run at a time. Wait for that operation to
-    /// finish, or cancel it. Code: `FAILED_PRECONDITION`.
+    /// The node is already running the maximum number of operations of this kind: one repair, one range deletion or eight
+    /// barriers. Wait for an operation to finish, or cancel it. Code: `FAILED_PRECONDITION`.
     OperationRunning = 27,
     /// Some members can't store this kind of data yet, because they are down or are running an earlier release. The error
     /// message lists those members. Code: `FAILED_PRECONDITION`.
@@ -722,6 +735,9 @@ pub enum ErrorReason {
     /// than it can track. This attempt had no effect. Request a new writer ID. Code: `FAILED_PRECONDITION`. If the call
     /// was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
     WriterExpired = 31,
+    /// The write couldn't start between `WriteOptions.start_after_micros` and `WriteOptions.start_by_micros`, so this
+    /// attempt had no effect. Retry it without a start deadline. Code: `UNAVAILABLE`.
+    LateWrite = 40,
 }
 impl ErrorReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -756,6 +772,7 @@ impl ErrorReason {
             Self::ResumeInvalid => "ERROR_REASON_RESUME_INVALID",
             Self::RequestForgotten => "ERROR_REASON_REQUEST_FORGOTTEN",
             Self::WriterExpired => "ERROR_REASON_WRITER_EXPIRED",
+            Self::LateWrite => "ERROR_REASON_LATE_WRITE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -787,6 +804,7 @@ impl ErrorReason {
             "ERROR_REASON_RESUME_INVALID" => Some(Self::ResumeInvalid),
             "ERROR_REASON_REQUEST_FORGOTTEN" => Some(Self::RequestForgotten),
             "ERROR_REASON_WRITER_EXPIRED" => Some(Self::WriterExpired),
+            "ERROR_REASON_LATE_WRITE" => Some(Self::LateWrite),
             _ => None,
         }
     }
@@ -867,12 +885,12 @@ pub struct Bucket {
     /// The maximum size of `Value.data` in bytes. The default, 1,048,576 (1 MiB), is also the highest allowed setting.
     #[prost(uint64, tag="17")]
     pub max_value_bytes: u64,
-    /// The number of replicas in each region that has any. They add up to `replication`. Empty if the cluster has no
-    /// regions.
+    /// The number of replicas in each region that stores the bucket. The numbers add up to `replication`. The map is empty
+    /// if the cluster has no regions.
     #[prost(btree_map="string, uint32", tag="20")]
     pub copies: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u32>,
-    /// The region whose replicas normally lead the keys of a linearizable bucket. Empty for other buckets, and if the
-    /// cluster has no regions.
+    /// The region whose replicas normally lead the keys of a linearizable bucket. It is empty if the bucket isn't
+    /// linearizable or the cluster has no regions.
     #[prost(string, tag="21")]
     pub leader_region: ::prost::alloc::string::String,
 }
@@ -949,6 +967,19 @@ impl ConflictPolicy {
         }
     }
 }
+/// A request for an immediate response.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbeRequest {
+}
+/// The response to a probe.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ProbeResponse {
+    /// The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
+    /// a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
+    /// earlier attempt is in flight.
+    #[prost(uint64, optional, tag="1")]
+    pub clock_micros: ::core::option::Option<u64>,
+}
 /// One node in the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Node {
@@ -1013,6 +1044,9 @@ pub struct Node {
     /// It is unset if the responding node doesn't serve the console.
     #[prost(string, optional, tag="17")]
     pub console_url: ::core::option::Option<::prost::alloc::string::String>,
+    /// Why the node is slow, as the responding node sees it. It is unset unless the node has been slow for five seconds.
+    #[prost(enumeration="SlowCause", optional, tag="18")]
+    pub slow_cause: ::core::option::Option<i32>,
 }
 /// The nodes of a cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1056,8 +1090,8 @@ pub struct RegionStatus {
     /// The region of the node.
     #[prost(string, tag="1")]
     pub region: ::prost::alloc::string::String,
-    /// One entry for each region that stores any of the node's keys, including its own, sorted by region. The largest lag
-    /// covers all writes at quorum levels. The list is empty if the node stores no keys.
+    /// One entry for each region that stores any of the node's keys, including the node's own region, sorted by region.
+    /// The largest lag covers all writes at quorum levels. The list is empty if the node stores no keys.
     #[prost(message, repeated, tag="2")]
     pub lags: ::prost::alloc::vec::Vec<RegionLag>,
     /// Whether the node is ready for requests, as its readiness check reports.
@@ -1070,9 +1104,10 @@ pub struct RegionLag {
     /// The source region.
     #[prost(string, tag="1")]
     pub from_region: ::prost::alloc::string::String,
-    /// For each of its keys, the node holds everything that a majority of the key's replicas in the source region held
-    /// this long ago. The value keeps growing while the regions are disconnected. It is unset if no bound has been proven
-    /// yet, for example after a restart. Treat an unset value as infinite.
+    /// The upper bound on the lag. If a majority of a key's replicas in the source region had a write this long ago, the
+    /// node has that write too. This applies to every key that the node stores. The value keeps growing while the regions
+    /// are disconnected. It is unset if no bound has been proven yet, for example after a restart. Treat an unset value as
+    /// infinite.
     #[prost(message, optional, tag="2")]
     pub lag: ::core::option::Option<::prost_types::Duration>,
 }
@@ -1130,13 +1165,13 @@ pub struct ReplicaPlace {
 /// A request for the placement table of one bucket.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetPlacementRequest {
-    /// The name of the bucket. Buckets with the same replication factor have the same table. Default: the `default`
-    /// bucket.
+    /// The name of the bucket. In a cluster without regions, buckets with the same replication factor have the same table.
+    /// Default: the `default` bucket.
     #[prost(string, tag="1")]
     pub bucket: ::prost::alloc::string::String,
-    /// Whether to list the replicas in all regions. Otherwise, the table lists only the replicas in the responding node's
-    /// region, so that routing by it doesn't change the meaning of local consistency levels. The table of a linearizable
-    /// bucket always covers all regions. Default: false.
+    /// Whether to list the replicas in all regions. If false, the table lists only the replicas in the responding node's
+    /// region. Requests that you route with the table then stay in that region, so local consistency levels keep their
+    /// meaning. The table of a linearizable bucket always covers all regions. Default: false.
     #[prost(bool, optional, tag="2")]
     pub all_regions: ::core::option::Option<bool>,
 }
@@ -1177,6 +1212,39 @@ pub struct PlacementNode {
     /// The node's region. It is unset if the cluster has no regions.
     #[prost(string, optional, tag="3")]
     pub region: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Why a node is slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SlowCause {
+    /// Never sent.
+    Unspecified = 0,
+    /// The node's disk is slow or hung.
+    Disk = 1,
+    /// The node responds late or not at all. It may be paused, short of CPU, or behind a network link that drops packets.
+    Unresponsive = 2,
+}
+impl SlowCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SLOW_CAUSE_UNSPECIFIED",
+            Self::Disk => "SLOW_CAUSE_DISK",
+            Self::Unresponsive => "SLOW_CAUSE_UNRESPONSIVE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SLOW_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SLOW_CAUSE_DISK" => Some(Self::Disk),
+            "SLOW_CAUSE_UNRESPONSIVE" => Some(Self::Unresponsive),
+            _ => None,
+        }
+    }
 }
 /// The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
 /// are stored. The state never affects which nodes are a key's replicas.
@@ -1302,8 +1370,8 @@ pub struct GetNodeStatusResponse {
 /// A request for the health of the members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterHealthRequest {
-    /// The IDs of the members to ask, up to 100. Default: the responding node and the first other members by ID, up to
-    /// 100 in total. An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
+    /// The IDs of the members to ask, up to 100. Default: the responding node and up to 99 other members, in order of ID.
+    /// An ID that doesn't belong to a member is reported with the error `NOT_FOUND`.
     #[prost(string, repeated, tag="1")]
     pub node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Whether to include `MemberHealth.history`. Default: false.
@@ -2082,7 +2150,7 @@ pub struct BatchGetResponse {
     #[prost(message, optional, tag="3")]
     pub result: ::core::option::Option<GetResponse>,
 }
-/// One write in a batch.
+/// One write in a batch or a transaction.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Mutation {
     /// The write to perform. Required.
@@ -2146,6 +2214,112 @@ pub mod batch_write_response {
         #[prost(message, tag="5")]
         Update(super::UpdateResponse),
     }
+}
+// ---- Transactions -------------------------------------------------------------------------
+
+/// A request to check and change keys atomically. It must name 1 to 100 different keys, all in the same linearizable
+/// bucket. The message can be at most 4 MiB. A larger transaction fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactRequest {
+    /// A list of up to 100 checks, which see the keys as they were before any mutation. If a check fails, nothing is
+    /// written. A key can have several checks. A check requires permission to read its key.
+    #[prost(message, repeated, tag="1")]
+    pub checks: ::prost::alloc::vec::Vec<Check>,
+    /// The writes to perform, at most one for each key. A mutation can't have its own condition, context, blind write
+    /// mode, options or running total, and it can't set `return_current` or `keeps_later`.
+    #[prost(message, repeated, tag="2")]
+    pub mutations: ::prost::alloc::vec::Vec<Mutation>,
+    /// The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
+    /// the original outcome instead of running the transaction again. Default: the server generates a request ID, so
+    /// the transaction is not safe to resend.
+    #[prost(message, optional, tag="3")]
+    pub options: ::core::option::Option<WriteOptions>,
+    /// A lease that must be alive for the transaction to be applied. Every put is attached to the lease, and can't have
+    /// its own expiration time. A lease requires permission to read its key. Default: none.
+    #[prost(message, optional, tag="4")]
+    pub lease: ::core::option::Option<Lease>,
+}
+/// A requirement that one key must meet for a transaction to be applied.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Check {
+    /// The key to check. Required.
+    #[prost(message, optional, tag="1")]
+    pub key: ::core::option::Option<Key>,
+    /// The requirement. Required.
+    #[prost(oneof="check::Test", tags="2, 3")]
+    pub test: ::core::option::Option<check::Test>,
+}
+/// Nested message and enum types in `Check`.
+pub mod check {
+    /// The requirement. Required.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Test {
+        /// Requires that the key meets a condition.
+        #[prost(message, tag="2")]
+        Condition(super::Condition),
+        /// Requires that a counter is greater than or equal to a number. A missing counter counts as zero.
+        #[prost(message, tag="3")]
+        AtLeast(super::CounterBound),
+    }
+}
+/// A lower bound on a counter.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CounterBound {
+    /// The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value.
+    #[prost(string, repeated, tag="1")]
+    pub path: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The lowest value that passes the check. Default: 0.
+    #[prost(sint64, tag="2")]
+    pub value: i64,
+}
+/// A key with a TTL, such as a lock, that other keys are attached to. The attached keys exist only as long as the lease
+/// key stays at one revision. `Touch` keeps the revision, so it renews the lease. Any other write ends the lease, and so
+/// does expiry.
+///
+/// A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
+/// and a touch of that key is rejected.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lease {
+    /// The lease key. It must be in the transaction's bucket, must have a TTL, and can't be attached to another lease.
+    /// The transaction can't write it. Required.
+    #[prost(message, optional, tag="1")]
+    pub key: ::core::option::Option<Key>,
+    /// The revision of the lease key, which is a lock's fencing token. Required.
+    #[prost(uint64, tag="2")]
+    pub revision: u64,
+}
+/// The outcome of a transaction. It is final, whether or not the transaction was applied.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactResponse {
+    /// Whether the mutations were applied. False means that a check failed or the lease has ended.
+    #[prost(bool, tag="1")]
+    pub applied: bool,
+    /// The zero-based position of the first check that failed. It is unset if the transaction was applied or the lease
+    /// has ended.
+    #[prost(uint32, optional, tag="2")]
+    pub failed_check: ::core::option::Option<u32>,
+    /// The new revision of each mutation's key, in the order of the mutations. The list is empty if the transaction was
+    /// not applied or if `replayed` is true.
+    #[prost(uint64, repeated, tag="3")]
+    pub revisions: ::prost::alloc::vec::Vec<u64>,
+    /// Whether this is the outcome of an earlier call with the same request ID.
+    #[prost(bool, tag="4")]
+    pub replayed: bool,
+}
+/// A request to read several keys at a single instant.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactGetRequest {
+    /// A list of 1 to 100 keys, all in the same linearizable bucket. Duplicates are allowed. If the list is longer, or if
+    /// the values total more than 4 MiB, the call fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+    #[prost(message, repeated, tag="1")]
+    pub keys: ::prost::alloc::vec::Vec<Key>,
+}
+/// The states of several keys at a single instant.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactGetResponse {
+    /// The state of each key, in the order of `TransactGetRequest.keys`.
+    #[prost(message, repeated, tag="1")]
+    pub results: ::prost::alloc::vec::Vec<GetResponse>,
 }
 // ---- Pipeline -----------------------------------------------------------------------------
 
@@ -2476,8 +2650,8 @@ pub struct StartDeleteRequest {
     #[prost(message, optional, tag="5")]
     pub written_before: ::core::option::Option<::prost_types::Timestamp>,
     /// Whether to find and delete the keys at `LOCAL_QUORUM` instead of `EACH_QUORUM`. A local deletion works while other
-    /// regions are unreachable, but their writes that have not arrived yet survive it. This field has no effect on a
-    /// linearizable bucket or in a cluster without regions. Default: false.
+    /// regions are unreachable, but it doesn't delete any writes from those regions that have not arrived yet. This field
+    /// has no effect on a linearizable bucket or in a cluster without regions. Default: false.
     #[prost(bool, optional, tag="6")]
     pub local: ::core::option::Option<bool>,
 }
@@ -2494,9 +2668,10 @@ pub struct StartBarrierRequest {
     /// The region that must catch up. Required.
     #[prost(string, tag="1")]
     pub region: ::prost::alloc::string::String,
-    /// The IDs of members to skip, for example because they are down. They must be a minority of every key's replicas in
-    /// each region. The barrier then covers only writes at a quorum level that didn't count a hint on a skipped member,
-    /// and promises nothing about the skipped members' own data. Default: none.
+    /// The IDs of members to skip, for example because they are down. In each region, the skipped members must be a
+    /// minority of every key's replicas. If you skip members, the barrier covers only writes at a quorum level. It doesn't
+    /// cover a write whose quorum included a hint on a skipped member. It also guarantees nothing about the data on the
+    /// skipped members. Default: none.
     #[prost(string, repeated, tag="2")]
     pub without_node_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// How long the barrier may take before it fails, up to 24 hours. Default: 10 minutes.
@@ -2683,6 +2858,11 @@ pub struct WatchRequest {
     /// Default: `Bucket.default_read`.
     #[prost(enumeration="ConsistencyLevel", optional, tag="6")]
     pub consistency: ::core::option::Option<i32>,
+    /// Whether to send `STATE_ABSENT` as soon as a watched key expires or its lease ends. This option requires
+    /// `include_current`, and a resumed watch always starts with a gap. A node tracks up to 200,000 expiring keys across
+    /// all of its watches. A watch that needs more fails with `RESOURCE_EXHAUSTED`. Default: false.
+    #[prost(bool, optional, tag="7")]
+    pub report_expiry: ::core::option::Option<bool>,
     /// The keys to watch. Required.
     #[prost(oneof="watch_request::Target", tags="1, 2")]
     pub target: ::core::option::Option<watch_request::Target>,
@@ -2729,6 +2909,10 @@ pub struct WatchResponse {
     /// too old, the resumed watch starts with a gap.
     #[prost(bytes="bytes", tag="5")]
     pub resume_token: ::prost::bytes::Bytes,
+    /// Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+    /// older than release 0.4.0 ignore that option and leave this field unset.
+    #[prost(bool, optional, tag="6")]
+    pub report_expiry: ::core::option::Option<bool>,
 }
 /// A change to one key.
 #[derive(Clone, PartialEq, ::prost::Message)]

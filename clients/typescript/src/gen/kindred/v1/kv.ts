@@ -565,7 +565,7 @@ export interface BatchGetResponse {
   result: GetResponse | undefined;
 }
 
-/** One write in a batch. */
+/** One write in a batch or a transaction. */
 export interface Mutation {
   /** The write to perform. Required. */
   op:
@@ -616,6 +616,116 @@ export interface BatchWriteResponse {
     /** The result of an update. */
     { $case: "update"; value: UpdateResponse }
     | undefined;
+}
+
+/**
+ * A request to check and change keys atomically. It must name 1 to 100 different keys, all in the same linearizable
+ * bucket. The message can be at most 4 MiB. A larger transaction fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+ */
+export interface TransactRequest {
+  /**
+   * A list of up to 100 checks, which see the keys as they were before any mutation. If a check fails, nothing is
+   * written. A key can have several checks. A check requires permission to read its key.
+   */
+  checks: Check[];
+  /**
+   * The writes to perform, at most one for each key. A mutation can't have its own condition, context, blind write
+   * mode, options or running total, and it can't set `return_current` or `keeps_later`.
+   */
+  mutations: Mutation[];
+  /**
+   * The write options. If you resend a transaction with the same `request_id` within 10 minutes, the server returns
+   * the original outcome instead of running the transaction again. Default: the server generates a request ID, so
+   * the transaction is not safe to resend.
+   */
+  options:
+    | WriteOptions
+    | undefined;
+  /**
+   * A lease that must be alive for the transaction to be applied. Every put is attached to the lease, and can't have
+   * its own expiration time. A lease requires permission to read its key. Default: none.
+   */
+  lease: Lease | undefined;
+}
+
+/** A requirement that one key must meet for a transaction to be applied. */
+export interface Check {
+  /** The key to check. Required. */
+  key:
+    | Key
+    | undefined;
+  /** The requirement. Required. */
+  test:
+    | //
+    /** Requires that the key meets a condition. */
+    { $case: "condition"; value: Condition }
+    | //
+    /** Requires that a counter is greater than or equal to a number. A missing counter counts as zero. */
+    { $case: "atLeast"; value: CounterBound }
+    | undefined;
+}
+
+/** A lower bound on a counter. */
+export interface CounterBound {
+  /** The path of the `count` counter, as in `Change.path`. Default: empty, which refers to the key's top-level value. */
+  path: string[];
+  /** The lowest value that passes the check. Default: 0. */
+  value: string;
+}
+
+/**
+ * A key with a TTL, such as a lock, that other keys are attached to. The attached keys exist only as long as the lease
+ * key stays at one revision. `Touch` keeps the revision, so it renews the lease. Any other write ends the lease, and so
+ * does expiry.
+ *
+ * A read of an attached key returns the expiration time of the lease. A later put of that key replaces the attachment,
+ * and a touch of that key is rejected.
+ */
+export interface Lease {
+  /**
+   * The lease key. It must be in the transaction's bucket, must have a TTL, and can't be attached to another lease.
+   * The transaction can't write it. Required.
+   */
+  key:
+    | Key
+    | undefined;
+  /** The revision of the lease key, which is a lock's fencing token. Required. */
+  revision: number;
+}
+
+/** The outcome of a transaction. It is final, whether or not the transaction was applied. */
+export interface TransactResponse {
+  /** Whether the mutations were applied. False means that a check failed or the lease has ended. */
+  applied: boolean;
+  /**
+   * The zero-based position of the first check that failed. It is unset if the transaction was applied or the lease
+   * has ended.
+   */
+  failedCheck?:
+    | number
+    | undefined;
+  /**
+   * The new revision of each mutation's key, in the order of the mutations. The list is empty if the transaction was
+   * not applied or if `replayed` is true.
+   */
+  revisions: number[];
+  /** Whether this is the outcome of an earlier call with the same request ID. */
+  replayed: boolean;
+}
+
+/** A request to read several keys at a single instant. */
+export interface TransactGetRequest {
+  /**
+   * A list of 1 to 100 keys, all in the same linearizable bucket. Duplicates are allowed. If the list is longer, or if
+   * the values total more than 4 MiB, the call fails with `INVALID_ARGUMENT` (`TOO_LARGE`).
+   */
+  keys: Key[];
+}
+
+/** The states of several keys at a single instant. */
+export interface TransactGetResponse {
+  /** The state of each key, in the order of `TransactGetRequest.keys`. */
+  results: GetResponse[];
 }
 
 /** A group of operations sent on a pipeline. */
@@ -3736,6 +3846,689 @@ export const BatchWriteResponse: MessageFns<BatchWriteResponse> = {
   },
 };
 
+function createBaseTransactRequest(): TransactRequest {
+  return { checks: [], mutations: [], options: undefined, lease: undefined };
+}
+
+export const TransactRequest: MessageFns<TransactRequest> = {
+  encode(message: TransactRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.checks) {
+      Check.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.mutations) {
+      Mutation.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.options !== undefined) {
+      WriteOptions.encode(message.options, writer.uint32(26).fork()).join();
+    }
+    if (message.lease !== undefined) {
+      Lease.encode(message.lease, writer.uint32(34).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.checks.push(Check.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.mutations.push(Mutation.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.options = WriteOptions.decode(reader, reader.uint32());
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.lease = Lease.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TransactRequest {
+    return {
+      checks: globalThis.Array.isArray(object?.checks) ? object.checks.map((e: any) => Check.fromJSON(e)) : [],
+      mutations: globalThis.Array.isArray(object?.mutations)
+        ? object.mutations.map((e: any) => Mutation.fromJSON(e))
+        : [],
+      options: isSet(object.options) ? WriteOptions.fromJSON(object.options) : undefined,
+      lease: isSet(object.lease) ? Lease.fromJSON(object.lease) : undefined,
+    };
+  },
+
+  toJSON(message: TransactRequest): unknown {
+    const obj: any = {};
+    if (message.checks?.length) {
+      obj.checks = message.checks.map((e) => Check.toJSON(e));
+    }
+    if (message.mutations?.length) {
+      obj.mutations = message.mutations.map((e) => Mutation.toJSON(e));
+    }
+    if (message.options !== undefined) {
+      obj.options = WriteOptions.toJSON(message.options);
+    }
+    if (message.lease !== undefined) {
+      obj.lease = Lease.toJSON(message.lease);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TransactRequest>): TransactRequest {
+    return TransactRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactRequest>): TransactRequest {
+    const message = createBaseTransactRequest();
+    message.checks = object.checks?.map((e) => Check.fromPartial(e)) || [];
+    message.mutations = object.mutations?.map((e) => Mutation.fromPartial(e)) || [];
+    message.options = (object.options !== undefined && object.options !== null)
+      ? WriteOptions.fromPartial(object.options)
+      : undefined;
+    message.lease = (object.lease !== undefined && object.lease !== null) ? Lease.fromPartial(object.lease) : undefined;
+    return message;
+  },
+};
+
+function createBaseCheck(): Check {
+  return { key: undefined, test: undefined };
+}
+
+export const Check: MessageFns<Check> = {
+  encode(message: Check, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== undefined) {
+      Key.encode(message.key, writer.uint32(10).fork()).join();
+    }
+    switch (message.test?.$case) {
+      case "condition":
+        Condition.encode(message.test.value, writer.uint32(18).fork()).join();
+        break;
+      case "atLeast":
+        CounterBound.encode(message.test.value, writer.uint32(26).fork()).join();
+        break;
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Check {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCheck();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = Key.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.test = { $case: "condition", value: Condition.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.test = { $case: "atLeast", value: CounterBound.decode(reader, reader.uint32()) };
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): Check {
+    return {
+      key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
+      test: isSet(object.condition)
+        ? { $case: "condition", value: Condition.fromJSON(object.condition) }
+        : isSet(object.atLeast)
+        ? { $case: "atLeast", value: CounterBound.fromJSON(object.atLeast) }
+        : isSet(object.at_least)
+        ? { $case: "atLeast", value: CounterBound.fromJSON(object.at_least) }
+        : undefined,
+    };
+  },
+
+  toJSON(message: Check): unknown {
+    const obj: any = {};
+    if (message.key !== undefined) {
+      obj.key = Key.toJSON(message.key);
+    }
+    if (message.test?.$case === "condition") {
+      obj.condition = Condition.toJSON(message.test.value);
+    } else if (message.test?.$case === "atLeast") {
+      obj.atLeast = CounterBound.toJSON(message.test.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<Check>): Check {
+    return Check.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Check>): Check {
+    const message = createBaseCheck();
+    message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
+    switch (object.test?.$case) {
+      case "condition": {
+        if (object.test?.value !== undefined && object.test?.value !== null) {
+          message.test = { $case: "condition", value: Condition.fromPartial(object.test.value) };
+        }
+        break;
+      }
+      case "atLeast": {
+        if (object.test?.value !== undefined && object.test?.value !== null) {
+          message.test = { $case: "atLeast", value: CounterBound.fromPartial(object.test.value) };
+        }
+        break;
+      }
+    }
+    return message;
+  },
+};
+
+function createBaseCounterBound(): CounterBound {
+  return { path: [], value: "0" };
+}
+
+export const CounterBound: MessageFns<CounterBound> = {
+  encode(message: CounterBound, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.path) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.value !== "0") {
+      writer.uint32(16).sint64(message.value);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CounterBound {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCounterBound();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.path.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.value = reader.sint64().toString();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): CounterBound {
+    return {
+      path: globalThis.Array.isArray(object?.path) ? object.path.map((e: any) => globalThis.String(e)) : [],
+      value: isSet(object.value) ? globalThis.String(object.value) : "0",
+    };
+  },
+
+  toJSON(message: CounterBound): unknown {
+    const obj: any = {};
+    if (message.path?.length) {
+      obj.path = message.path;
+    }
+    if (message.value !== "0") {
+      obj.value = globalThis.String(message.value);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<CounterBound>): CounterBound {
+    return CounterBound.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<CounterBound>): CounterBound {
+    const message = createBaseCounterBound();
+    message.path = object.path?.map((e) => e) || [];
+    message.value = object.value ?? "0";
+    return message;
+  },
+};
+
+function createBaseLease(): Lease {
+  return { key: undefined, revision: 0 };
+}
+
+export const Lease: MessageFns<Lease> = {
+  encode(message: Lease, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.key !== undefined) {
+      Key.encode(message.key, writer.uint32(10).fork()).join();
+    }
+    if (message.revision !== 0) {
+      writer.uint32(16).uint64(message.revision);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Lease {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLease();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.key = Key.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.revision = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): Lease {
+    return {
+      key: isSet(object.key) ? Key.fromJSON(object.key) : undefined,
+      revision: isSet(object.revision) ? globalThis.Number(object.revision) : 0,
+    };
+  },
+
+  toJSON(message: Lease): unknown {
+    const obj: any = {};
+    if (message.key !== undefined) {
+      obj.key = Key.toJSON(message.key);
+    }
+    if (message.revision !== 0) {
+      obj.revision = Math.round(message.revision);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<Lease>): Lease {
+    return Lease.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Lease>): Lease {
+    const message = createBaseLease();
+    message.key = (object.key !== undefined && object.key !== null) ? Key.fromPartial(object.key) : undefined;
+    message.revision = object.revision ?? 0;
+    return message;
+  },
+};
+
+function createBaseTransactResponse(): TransactResponse {
+  return { applied: false, failedCheck: undefined, revisions: [], replayed: false };
+}
+
+export const TransactResponse: MessageFns<TransactResponse> = {
+  encode(message: TransactResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.applied !== false) {
+      writer.uint32(8).bool(message.applied);
+    }
+    if (message.failedCheck !== undefined) {
+      writer.uint32(16).uint32(message.failedCheck);
+    }
+    if (message.revisions.length !== 0) {
+      writer.uint32(26).fork();
+      for (const v of message.revisions) {
+        writer.uint64(v);
+      }
+      writer.join();
+    }
+    if (message.replayed !== false) {
+      writer.uint32(32).bool(message.replayed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.applied = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.failedCheck = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag === 24) {
+              message.revisions.push(longToNumber(reader.uint64()));
+
+              continue;
+            }
+
+            if (tag === 26) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.revisions.push(longToNumber(reader.uint64()));
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.replayed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TransactResponse {
+    return {
+      applied: isSet(object.applied) ? globalThis.Boolean(object.applied) : false,
+      failedCheck: isSet(object.failedCheck)
+        ? globalThis.Number(object.failedCheck)
+        : isSet(object.failed_check)
+        ? globalThis.Number(object.failed_check)
+        : undefined,
+      revisions: globalThis.Array.isArray(object?.revisions)
+        ? object.revisions.map((e: any) => globalThis.Number(e))
+        : [],
+      replayed: isSet(object.replayed) ? globalThis.Boolean(object.replayed) : false,
+    };
+  },
+
+  toJSON(message: TransactResponse): unknown {
+    const obj: any = {};
+    if (message.applied !== false) {
+      obj.applied = message.applied;
+    }
+    if (message.failedCheck !== undefined) {
+      obj.failedCheck = Math.round(message.failedCheck);
+    }
+    if (message.revisions?.length) {
+      obj.revisions = message.revisions.map((e) => Math.round(e));
+    }
+    if (message.replayed !== false) {
+      obj.replayed = message.replayed;
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TransactResponse>): TransactResponse {
+    return TransactResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactResponse>): TransactResponse {
+    const message = createBaseTransactResponse();
+    message.applied = object.applied ?? false;
+    message.failedCheck = object.failedCheck ?? undefined;
+    message.revisions = object.revisions?.map((e) => e) || [];
+    message.replayed = object.replayed ?? false;
+    return message;
+  },
+};
+
+function createBaseTransactGetRequest(): TransactGetRequest {
+  return { keys: [] };
+}
+
+export const TransactGetRequest: MessageFns<TransactGetRequest> = {
+  encode(message: TransactGetRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keys) {
+      Key.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactGetRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactGetRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keys.push(Key.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TransactGetRequest {
+    return { keys: globalThis.Array.isArray(object?.keys) ? object.keys.map((e: any) => Key.fromJSON(e)) : [] };
+  },
+
+  toJSON(message: TransactGetRequest): unknown {
+    const obj: any = {};
+    if (message.keys?.length) {
+      obj.keys = message.keys.map((e) => Key.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TransactGetRequest>): TransactGetRequest {
+    return TransactGetRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactGetRequest>): TransactGetRequest {
+    const message = createBaseTransactGetRequest();
+    message.keys = object.keys?.map((e) => Key.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseTransactGetResponse(): TransactGetResponse {
+  return { results: [] };
+}
+
+export const TransactGetResponse: MessageFns<TransactGetResponse> = {
+  encode(message: TransactGetResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.results) {
+      GetResponse.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TransactGetResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTransactGetResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.results.push(GetResponse.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): TransactGetResponse {
+    return {
+      results: globalThis.Array.isArray(object?.results) ? object.results.map((e: any) => GetResponse.fromJSON(e)) : [],
+    };
+  },
+
+  toJSON(message: TransactGetResponse): unknown {
+    const obj: any = {};
+    if (message.results?.length) {
+      obj.results = message.results.map((e) => GetResponse.toJSON(e));
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<TransactGetResponse>): TransactGetResponse {
+    return TransactGetResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<TransactGetResponse>): TransactGetResponse {
+    const message = createBaseTransactGetResponse();
+    message.results = object.results?.map((e) => GetResponse.fromPartial(e)) || [];
+    return message;
+  },
+};
+
 function createBasePipelineRequest(): PipelineRequest {
   return { operations: [] };
 }
@@ -5132,6 +5925,29 @@ export const KeyValueServiceDefinition = {
       responseStream: false,
       options: {},
     },
+    /**
+     * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+     * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+     * only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+     * until every member of the cluster runs release 0.4.0 or later.
+     */
+    transact: {
+      name: "Transact",
+      requestType: TransactRequest as typeof TransactRequest,
+      requestStream: false,
+      responseType: TransactResponse as typeof TransactResponse,
+      responseStream: false,
+      options: {},
+    },
+    /** Reads several keys of one linearizable bucket as they were at a single instant. */
+    transactGet: {
+      name: "TransactGet",
+      requestType: TransactGetRequest as typeof TransactGetRequest,
+      requestStream: false,
+      responseType: TransactGetResponse as typeof TransactGetResponse,
+      responseStream: false,
+      options: {},
+    },
   },
 } as const;
 
@@ -5191,6 +6007,18 @@ export interface KeyValueServiceImplementation<CallContextExt = {}> {
     request: GetWriteOutcomeRequest,
     context: CallContext & CallContextExt,
   ): Promise<DeepPartial<GetWriteOutcomeResponse>>;
+  /**
+   * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+   * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+   * only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+   * until every member of the cluster runs release 0.4.0 or later.
+   */
+  transact(request: TransactRequest, context: CallContext & CallContextExt): Promise<DeepPartial<TransactResponse>>;
+  /** Reads several keys of one linearizable bucket as they were at a single instant. */
+  transactGet(
+    request: TransactGetRequest,
+    context: CallContext & CallContextExt,
+  ): Promise<DeepPartial<TransactGetResponse>>;
 }
 
 export interface KeyValueServiceClient<CallOptionsExt = {}> {
@@ -5246,6 +6074,18 @@ export interface KeyValueServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<GetWriteOutcomeRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetWriteOutcomeResponse>;
+  /**
+   * Checks and changes several keys of one linearizable bucket atomically. Either all mutations are applied or none
+   * are. The server waits for conflicting transactions, so a conflict is not an error. Scans, watches and backups show
+   * only committed values, but they can show part of a transaction. The call fails with `UNAVAILABLE` (`NOT_READY`)
+   * until every member of the cluster runs release 0.4.0 or later.
+   */
+  transact(request: DeepPartial<TransactRequest>, options?: CallOptions & CallOptionsExt): Promise<TransactResponse>;
+  /** Reads several keys of one linearizable bucket as they were at a single instant. */
+  transactGet(
+    request: DeepPartial<TransactGetRequest>,
+    options?: CallOptions & CallOptionsExt,
+  ): Promise<TransactGetResponse>;
 }
 
 function bytesFromBase64(b64: string): Uint8Array {

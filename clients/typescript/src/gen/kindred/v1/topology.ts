@@ -15,6 +15,58 @@ export const protobufPackage = "kindred.v1";
 
 export const protobufFileName = "kindred/v1/topology.proto";
 
+/** Why a node is slow. */
+export const SlowCause = {
+  /** SLOW_CAUSE_UNSPECIFIED - Never sent. */
+  SLOW_CAUSE_UNSPECIFIED: 0,
+  /** SLOW_CAUSE_DISK - The node's disk is slow or hung. */
+  SLOW_CAUSE_DISK: 1,
+  /** SLOW_CAUSE_UNRESPONSIVE - The node responds late or not at all. It may be paused, short of CPU, or behind a network link that drops packets. */
+  SLOW_CAUSE_UNRESPONSIVE: 2,
+  UNRECOGNIZED: -1,
+} as const;
+
+export type SlowCause = typeof SlowCause[keyof typeof SlowCause];
+
+export namespace SlowCause {
+  export type SLOW_CAUSE_UNSPECIFIED = typeof SlowCause.SLOW_CAUSE_UNSPECIFIED;
+  export type SLOW_CAUSE_DISK = typeof SlowCause.SLOW_CAUSE_DISK;
+  export type SLOW_CAUSE_UNRESPONSIVE = typeof SlowCause.SLOW_CAUSE_UNRESPONSIVE;
+  export type UNRECOGNIZED = typeof SlowCause.UNRECOGNIZED;
+}
+
+export function slowCauseFromJSON(object: any): SlowCause {
+  switch (object) {
+    case 0:
+    case "SLOW_CAUSE_UNSPECIFIED":
+      return SlowCause.SLOW_CAUSE_UNSPECIFIED;
+    case 1:
+    case "SLOW_CAUSE_DISK":
+      return SlowCause.SLOW_CAUSE_DISK;
+    case 2:
+    case "SLOW_CAUSE_UNRESPONSIVE":
+      return SlowCause.SLOW_CAUSE_UNRESPONSIVE;
+    case -1:
+    case "UNRECOGNIZED":
+    default:
+      return SlowCause.UNRECOGNIZED;
+  }
+}
+
+export function slowCauseToJSON(object: SlowCause): string {
+  switch (object) {
+    case SlowCause.SLOW_CAUSE_UNSPECIFIED:
+      return "SLOW_CAUSE_UNSPECIFIED";
+    case SlowCause.SLOW_CAUSE_DISK:
+      return "SLOW_CAUSE_DISK";
+    case SlowCause.SLOW_CAUSE_UNRESPONSIVE:
+      return "SLOW_CAUSE_UNRESPONSIVE";
+    case SlowCause.UNRECOGNIZED:
+    default:
+      return "UNRECOGNIZED";
+  }
+}
+
 /**
  * The availability of a node as another node sees it. The state determines which replicas are contacted and when hints
  * are stored. The state never affects which nodes are a key's replicas.
@@ -76,6 +128,20 @@ export function nodeStateToJSON(object: NodeState): string {
     default:
       return "UNRECOGNIZED";
   }
+}
+
+/** A request for an immediate response. */
+export interface ProbeRequest {
+}
+
+/** The response to a probe. */
+export interface ProbeResponse {
+  /**
+   * The cluster's logical clock in microseconds, for `WriteOptions.start_by_micros`. It is unset if any member may run
+   * a release before 0.4.0, or if the members' clocks are too far apart. In that case, don't resend a write while an
+   * earlier attempt is in flight.
+   */
+  clockMicros?: number | undefined;
 }
 
 /** One node in the cluster. */
@@ -143,7 +209,11 @@ export interface Node {
    * The URL of the node's web console, assuming that the node has the same HTTP and TLS settings as the responding node.
    * It is unset if the responding node doesn't serve the console.
    */
-  consoleUrl?: string | undefined;
+  consoleUrl?:
+    | string
+    | undefined;
+  /** Why the node is slow, as the responding node sees it. It is unset unless the node has been slow for five seconds. */
+  slowCause?: SlowCause | undefined;
 }
 
 /** The nodes of a cluster. */
@@ -300,6 +370,131 @@ export interface PlacementNode {
   region?: string | undefined;
 }
 
+function createBaseProbeRequest(): ProbeRequest {
+  return {};
+}
+
+export const ProbeRequest: MessageFns<ProbeRequest> = {
+  encode(_: ProbeRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProbeRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProbeRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(_: any): ProbeRequest {
+    return {};
+  },
+
+  toJSON(_: ProbeRequest): unknown {
+    const obj: any = {};
+    return obj;
+  },
+
+  create(base?: DeepPartial<ProbeRequest>): ProbeRequest {
+    return ProbeRequest.fromPartial(base ?? {});
+  },
+  fromPartial(_: DeepPartial<ProbeRequest>): ProbeRequest {
+    const message = createBaseProbeRequest();
+    return message;
+  },
+};
+
+function createBaseProbeResponse(): ProbeResponse {
+  return { clockMicros: undefined };
+}
+
+export const ProbeResponse: MessageFns<ProbeResponse> = {
+  encode(message: ProbeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.clockMicros !== undefined) {
+      writer.uint32(8).uint64(message.clockMicros);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ProbeResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseProbeResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.clockMicros = longToNumber(reader.uint64());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  fromJSON(object: any): ProbeResponse {
+    return {
+      clockMicros: isSet(object.clockMicros)
+        ? globalThis.Number(object.clockMicros)
+        : isSet(object.clock_micros)
+        ? globalThis.Number(object.clock_micros)
+        : undefined,
+    };
+  },
+
+  toJSON(message: ProbeResponse): unknown {
+    const obj: any = {};
+    if (message.clockMicros !== undefined) {
+      obj.clockMicros = Math.round(message.clockMicros);
+    }
+    return obj;
+  },
+
+  create(base?: DeepPartial<ProbeResponse>): ProbeResponse {
+    return ProbeResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<ProbeResponse>): ProbeResponse {
+    const message = createBaseProbeResponse();
+    message.clockMicros = object.clockMicros ?? undefined;
+    return message;
+  },
+};
+
 function createBaseNode(): Node {
   return {
     id: "",
@@ -319,6 +514,7 @@ function createBaseNode(): Node {
     stateReason: "",
     incarnation: 0,
     consoleUrl: undefined,
+    slowCause: undefined,
   };
 }
 
@@ -374,6 +570,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.consoleUrl !== undefined) {
       writer.uint32(138).string(message.consoleUrl);
+    }
+    if (message.slowCause !== undefined) {
+      writer.uint32(144).int32(message.slowCause);
     }
     return writer;
   },
@@ -527,6 +726,14 @@ export const Node: MessageFns<Node> = {
             message.consoleUrl = reader.string();
             continue;
           }
+          case 18: {
+            if (tag !== 144) {
+              break;
+            }
+
+            message.slowCause = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -586,6 +793,11 @@ export const Node: MessageFns<Node> = {
         : isSet(object.console_url)
         ? globalThis.String(object.console_url)
         : undefined,
+      slowCause: isSet(object.slowCause)
+        ? slowCauseFromJSON(object.slowCause)
+        : isSet(object.slow_cause)
+        ? slowCauseFromJSON(object.slow_cause)
+        : undefined,
     };
   },
 
@@ -642,6 +854,9 @@ export const Node: MessageFns<Node> = {
     if (message.consoleUrl !== undefined) {
       obj.consoleUrl = message.consoleUrl;
     }
+    if (message.slowCause !== undefined) {
+      obj.slowCause = slowCauseToJSON(message.slowCause);
+    }
     return obj;
   },
 
@@ -673,6 +888,7 @@ export const Node: MessageFns<Node> = {
     message.stateReason = object.stateReason ?? "";
     message.incarnation = object.incarnation ?? 0;
     message.consoleUrl = object.consoleUrl ?? undefined;
+    message.slowCause = object.slowCause ?? undefined;
     return message;
   },
 };
@@ -2056,6 +2272,34 @@ export interface TopologyServiceClient<CallOptionsExt = {}> {
     request: DeepPartial<GetPlacementRequest>,
     options?: CallOptions & CallOptionsExt,
   ): Promise<GetPlacementResponse>;
+}
+
+/** Lets a client find out whether a node is responsive. It requires no access token and bypasses admission control. */
+export type ProbeServiceDefinition = typeof ProbeServiceDefinition;
+export const ProbeServiceDefinition = {
+  name: "ProbeService",
+  fullName: "kindred.v1.ProbeService",
+  methods: {
+    /** Responds immediately, without using the disk or another node. */
+    probe: {
+      name: "Probe",
+      requestType: ProbeRequest as typeof ProbeRequest,
+      requestStream: false,
+      responseType: ProbeResponse as typeof ProbeResponse,
+      responseStream: false,
+      options: {},
+    },
+  },
+} as const;
+
+export interface ProbeServiceImplementation<CallContextExt = {}> {
+  /** Responds immediately, without using the disk or another node. */
+  probe(request: ProbeRequest, context: CallContext & CallContextExt): Promise<DeepPartial<ProbeResponse>>;
+}
+
+export interface ProbeServiceClient<CallOptionsExt = {}> {
+  /** Responds immediately, without using the disk or another node. */
+  probe(request: DeepPartial<ProbeRequest>, options?: CallOptions & CallOptionsExt): Promise<ProbeResponse>;
 }
 
 function floatToJson(value: number | null | undefined): number | string | null | undefined {

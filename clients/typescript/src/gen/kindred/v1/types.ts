@@ -527,6 +527,11 @@ export const ErrorReason = {
    * was a retry, the code is `ABORTED`, because an earlier attempt may have been counted.
    */
   ERROR_REASON_WRITER_EXPIRED: 31,
+  /**
+   * ERROR_REASON_LATE_WRITE - The write couldn't start between `WriteOptions.start_after_micros` and `WriteOptions.start_by_micros`, so this
+   * attempt had no effect. Retry it without a start deadline. Code: `UNAVAILABLE`.
+   */
+  ERROR_REASON_LATE_WRITE: 40,
   UNRECOGNIZED: -1,
 } as const;
 
@@ -559,6 +564,7 @@ export namespace ErrorReason {
   export type ERROR_REASON_RESUME_INVALID = typeof ErrorReason.ERROR_REASON_RESUME_INVALID;
   export type ERROR_REASON_REQUEST_FORGOTTEN = typeof ErrorReason.ERROR_REASON_REQUEST_FORGOTTEN;
   export type ERROR_REASON_WRITER_EXPIRED = typeof ErrorReason.ERROR_REASON_WRITER_EXPIRED;
+  export type ERROR_REASON_LATE_WRITE = typeof ErrorReason.ERROR_REASON_LATE_WRITE;
   export type UNRECOGNIZED = typeof ErrorReason.UNRECOGNIZED;
 }
 
@@ -642,6 +648,9 @@ export function errorReasonFromJSON(object: any): ErrorReason {
     case 31:
     case "ERROR_REASON_WRITER_EXPIRED":
       return ErrorReason.ERROR_REASON_WRITER_EXPIRED;
+    case 40:
+    case "ERROR_REASON_LATE_WRITE":
+      return ErrorReason.ERROR_REASON_LATE_WRITE;
     case -1:
     case "UNRECOGNIZED":
     default:
@@ -703,6 +712,8 @@ export function errorReasonToJSON(object: ErrorReason): string {
       return "ERROR_REASON_REQUEST_FORGOTTEN";
     case ErrorReason.ERROR_REASON_WRITER_EXPIRED:
       return "ERROR_REASON_WRITER_EXPIRED";
+    case ErrorReason.ERROR_REASON_LATE_WRITE:
+      return "ERROR_REASON_LATE_WRITE";
     case ErrorReason.UNRECOGNIZED:
     default:
       return "UNRECOGNIZED";
@@ -1042,7 +1053,25 @@ export interface WriteOptions {
    * still has its ID, and otherwise counts as a new write. Each node keeps at least its last 1,000,000 IDs. A write
    * with a revision condition or a context never overwrites a newer value, no matter when you retry it.
    */
-  retry?: boolean | undefined;
+  retry?:
+    | boolean
+    | undefined;
+  /**
+   * The start deadline of this attempt, on the clock that `ProbeService.Probe` reports. If the write hasn't started by
+   * then, it fails with `UNAVAILABLE` (`LATE_WRITE`) and is not applied. Once this time has passed, you can stop
+   * waiting for a put, delete or touch, and resend it to another node with `start_after_micros`. Default: no start
+   * deadline.
+   */
+  startByMicros?:
+    | number
+    | undefined;
+  /**
+   * The `start_by_micros` of an earlier attempt whose outcome is unknown. Set it only after that time has passed.
+   * Kindred orders this attempt after the earlier one, even if the earlier one is waiting on a node whose clocks have
+   * stopped. If the time is more than `clock.ahead_ms_max` in the future, the call fails with `UNAVAILABLE`
+   * (`LATE_WRITE`). Default: no earlier attempt.
+   */
+  startAfterMicros?: number | undefined;
 }
 
 /** Details of how a read was served. */
@@ -2681,7 +2710,15 @@ export const ReadOptions: MessageFns<ReadOptions> = {
 };
 
 function createBaseWriteOptions(): WriteOptions {
-  return { strength: undefined, handoff: 0, durability: 0, requestId: new Uint8Array(0), retry: undefined };
+  return {
+    strength: undefined,
+    handoff: 0,
+    durability: 0,
+    requestId: new Uint8Array(0),
+    retry: undefined,
+    startByMicros: undefined,
+    startAfterMicros: undefined,
+  };
 }
 
 export const WriteOptions: MessageFns<WriteOptions> = {
@@ -2705,6 +2742,12 @@ export const WriteOptions: MessageFns<WriteOptions> = {
     }
     if (message.retry !== undefined) {
       writer.uint32(56).bool(message.retry);
+    }
+    if (message.startByMicros !== undefined) {
+      writer.uint32(64).uint64(message.startByMicros);
+    }
+    if (message.startAfterMicros !== undefined) {
+      writer.uint32(72).uint64(message.startAfterMicros);
     }
     return writer;
   },
@@ -2770,6 +2813,22 @@ export const WriteOptions: MessageFns<WriteOptions> = {
             message.retry = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.startByMicros = longToNumber(reader.uint64());
+            continue;
+          }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.startAfterMicros = longToNumber(reader.uint64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2797,6 +2856,16 @@ export const WriteOptions: MessageFns<WriteOptions> = {
         ? bytesFromBase64(object.request_id)
         : new Uint8Array(0),
       retry: isSet(object.retry) ? globalThis.Boolean(object.retry) : undefined,
+      startByMicros: isSet(object.startByMicros)
+        ? globalThis.Number(object.startByMicros)
+        : isSet(object.start_by_micros)
+        ? globalThis.Number(object.start_by_micros)
+        : undefined,
+      startAfterMicros: isSet(object.startAfterMicros)
+        ? globalThis.Number(object.startAfterMicros)
+        : isSet(object.start_after_micros)
+        ? globalThis.Number(object.start_after_micros)
+        : undefined,
     };
   },
 
@@ -2818,6 +2887,12 @@ export const WriteOptions: MessageFns<WriteOptions> = {
     }
     if (message.retry !== undefined) {
       obj.retry = message.retry;
+    }
+    if (message.startByMicros !== undefined) {
+      obj.startByMicros = Math.round(message.startByMicros);
+    }
+    if (message.startAfterMicros !== undefined) {
+      obj.startAfterMicros = Math.round(message.startAfterMicros);
     }
     return obj;
   },
@@ -2845,6 +2920,8 @@ export const WriteOptions: MessageFns<WriteOptions> = {
     message.durability = object.durability ?? 0;
     message.requestId = object.requestId ?? new Uint8Array(0);
     message.retry = object.retry ?? undefined;
+    message.startByMicros = object.startByMicros ?? undefined;
+    message.startAfterMicros = object.startAfterMicros ?? undefined;
     return message;
   },
 };
