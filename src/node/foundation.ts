@@ -11,6 +11,8 @@ import { type Logger, silentLogger } from '../observe/log.ts';
 import { Metrics } from '../observe/metrics.ts';
 import type { Tracer } from '../observe/tracing/span.ts';
 import { BackgroundWork } from '../repair/background-work.ts';
+import { type MeasureSpace, measureSpace } from '../storage/data-directory/disk-space.ts';
+import { DiskGuard } from '../storage/disk-guard.ts';
 import type { NodeOverrides } from './node-overrides.ts';
 import { type PortSlots, portSlots } from './port-slots.ts';
 import { type SecurePorts, securePorts } from './secure-ports.ts';
@@ -31,6 +33,7 @@ export interface Foundation {
   readonly admission: Admission;
   /** Throttles background work while the node is busy. */
   readonly background: BackgroundWork;
+  readonly diskGuard: DiskGuard;
   /** `undefined` if the node has no certificate, in which case all its ports use plaintext. */
   readonly security: SecurePorts | undefined;
   readonly access: AccessParts;
@@ -45,6 +48,9 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
   const metrics = new Metrics({ processMetrics: overrides.processMetrics ?? false });
   metrics.memoryBudgetBytes.readWith(() => config.memory.budgetBytes);
   const layout = new ClusterLayout(config, hash64);
+  const { engine, path, reserveBytes } = config.storage;
+  const measure: MeasureSpace =
+    overrides.measureSpace ?? (async () => (engine === 'memory' ? undefined : measureSpace(path)));
   return {
     env,
     log,
@@ -62,6 +68,7 @@ export async function createFoundation(config: Config, overrides: NodeOverrides)
     slots: portSlots({ env, log, layout, metrics }, config, overrides.descriptorsMax),
     keyHash64: rememberingLast(hash64),
     admission,
+    diskGuard: new DiskGuard({ log, measure }, { node: config.node, reserveBytes }),
     background: new BackgroundWork(
       { env, requestsInFlight: () => admission.requests },
       { ...config.background, requestsInFlightMax: config.limits.requestsInFlightMax },

@@ -100,8 +100,16 @@ function peerAlarms(
   return alarms;
 }
 
-function storeAlarms({ store, tombstones }: NodeParts, config: Config): readonly Alarm[] {
+function storeAlarms({ store, diskGuard, tombstones }: NodeParts, config: Config): readonly Alarm[] {
   const alarms: Alarm[] = [];
+  if (diskGuard.isLow) {
+    alarms.push({
+      summary: `${diskGuard.problem}: enlarge the disk, delete data or add a node`,
+      problem: sentenceOf(diskGuard.problem),
+      remedy:
+        'Enlarge the disk, delete keys or a bucket, or add a node. The node recovers automatically once it has space.',
+    });
+  }
   const { corruptRecords } = store.records;
   if (corruptRecords > 0) {
     alarms.push({

@@ -8,6 +8,7 @@ import type { startHttp } from '../observe/http.ts';
 import type { Logger } from '../observe/log.ts';
 import type { Tracer } from '../observe/tracing/span.ts';
 import type { EpochClosingOptions } from '../repair/epoch-closing.ts';
+import type { MeasureSpace } from '../storage/data-directory/disk-space.ts';
 import type { Quarantine } from '../storage/data-directory/quarantine.ts';
 import type { OpenEngine } from '../storage/engine.ts';
 
@@ -20,6 +21,7 @@ export interface NodeOverrides {
   /** Intercepts the peer traffic. `kindred dev` uses it to cut the network. */
   readonly wrapNetwork?: (network: Network) => Network;
   readonly openEngine?: OpenEngine;
+  readonly measureSpace?: MeasureSpace;
   /** Moves an outdated data directory out of the way. */
   readonly quarantine?: Quarantine;
   readonly openClientPort?: OpenClientPort;

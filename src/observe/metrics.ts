@@ -171,6 +171,10 @@ export class Metrics extends MetricSet {
     'kindred_disk_free_bytes',
     'Free space on the file system that contains the data directory.',
   );
+  readonly diskLow = this.gauge(
+    'kindred_disk_low',
+    '1 if less than `storage.reserve_bytes` is free, so the node rejects new data from clients. 2 if it also rejects data from other nodes. Otherwise 0.',
+  );
   readonly diskSizeBytes = this.gauge(
     'kindred_disk_size_bytes',
     'Total size of the file system that contains the data directory.',

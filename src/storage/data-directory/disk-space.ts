@@ -7,6 +7,16 @@ export interface Space {
   readonly size: number;
 }
 
+/** Resolves with `undefined` if the space is unknown. Never rejects. */
+export type MeasureSpace = () => Promise<Space | undefined>;
+
+/** Resolves with `undefined` if the directory is gone, or if its file system reports no size. */
+export async function measureSpace(path: string): Promise<Space | undefined> {
+  const stats = await statfs(path).catch(() => undefined);
+  if (stats === undefined || stats.blocks === 0) return undefined;
+  return { free: stats.bavail * stats.bsize, size: stats.blocks * stats.bsize };
+}
+
 export class DiskSpace {
   readonly #path: string;
   #last: Space | undefined;
@@ -26,14 +36,7 @@ export class DiskSpace {
   async poll(): Promise<void> {
     if (this.#isLooking) return;
     this.#isLooking = true;
-    try {
-      const { bavail, blocks, bsize } = await statfs(this.#path);
-      this.#last = { free: bavail * bsize, size: blocks * bsize };
-    } catch {
-      // A stale value would hide the fact that the directory is gone.
-      this.#last = undefined;
-    } finally {
-      this.#isLooking = false;
-    }
+    this.#last = await measureSpace(this.#path);
+    this.#isLooking = false;
   }
 }

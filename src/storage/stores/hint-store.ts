@@ -38,6 +38,8 @@ export interface HintStoreOptions {
    * writes. Hints that don't count toward a write's consistency level are limited to 90% of this size.
    */
   readonly bytesMax: number;
+  /** While this returns false, the store is full regardless of its size. */
+  readonly hasSpace?: (() => boolean) | undefined;
 }
 
 export interface HintTotals {
@@ -97,6 +99,7 @@ export class HintStore {
   readonly #env: Env;
   readonly #commit: GroupCommit;
   readonly #bytesMax: number;
+  readonly #hasSpace: () => boolean;
   readonly #totals = new Map<NodeId, { count: number; bytes: number }>();
   /** Queued writes that are not yet visible in the engine. */
   readonly #inFlight = new Map<string, Flight>();
@@ -112,6 +115,7 @@ export class HintStore {
     this.#env = deps.env;
     this.#commit = deps.commit ?? new GroupCommit({ engine: deps.engine, env: deps.env });
     this.#bytesMax = options.bytesMax;
+    this.#hasSpace = options.hasSpace ?? (() => true);
   }
 
   /** The total size of all hints, including those being written. */
@@ -158,7 +162,7 @@ export class HintStore {
     const before = current === undefined ? 0 : sizeOf(key, current);
     const after = sizeOf(key, value);
     const bytesMax = how.counted ? this.#bytesMax : Math.floor(this.#bytesMax * uncountedShare);
-    if (after > before && this.#bytes - before + after > bytesMax) {
+    if (after > before && (this.#bytes - before + after > bytesMax || !this.#hasSpace())) {
       return { kind: 'full' };
     }
     if (after > before && how.isRemote !== undefined) {

@@ -5,6 +5,7 @@
 
 import pino from 'pino';
 import type { Config } from '../../../src/config/config.ts';
+import type { DiskLevel } from '../../../src/core/disk-reserve.ts';
 import type { Network } from '../../../src/env/network.ts';
 import { type JoinClusterOptions, joinCluster } from '../../../src/node/join-cluster.ts';
 import type { Node } from '../../../src/node/node.ts';
@@ -77,7 +78,12 @@ const closeGraceMicros = 5_000_000;
 /** The log text that marks an internal error. See `reportIncident` and `onUnexpected` in wiring.ts. */
 const bugText = 'failed unexpectedly';
 
+/** The free space on a disk of 1 GiB, whose reserve is 256 MiB. */
+const freeBytes: Readonly<Record<DiskLevel, number>> = { ok: 2 ** 30, low: 200 * 2 ** 20, full: 2 ** 20 };
+
 export class SimulatedProcess {
+  /** Determines the free space that the node measures. The disk itself keeps working. */
+  diskLevel: DiskLevel = 'ok';
   readonly id: string;
   readonly disk: SimulatedDisk;
   readonly clock: SimulatedClock;
@@ -184,6 +190,7 @@ export class SimulatedProcess {
         env,
         network: observe(network.endpoint(this.id, owner)),
         openEngine: disk.engineFor(owner),
+        measureSpace: async () => ({ free: freeBytes[this.diskLevel], size: 2 ** 30 }),
         quarantine: async (path, stamp) => {
           this.#notify('quarantines its outdated data');
           disk.wipe();

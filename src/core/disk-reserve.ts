@@ -1,0 +1,45 @@
+/**
+ * Decides when a node stops accepting data. An LSM tree needs free space even to delete, so the node keeps a reserve.
+ *
+ * Writes stop in two stages, because replicas tend to fill up together. A `low` node starts no write that adds data, so clients get
+ * a definite error. It still stores what other nodes send, so writes in flight finish and the replicas stay in sync.
+ */
+
+import type { VersionedRecord } from './causality/record.ts';
+import { growsRecord } from './causality/record-growth.ts';
+import { exists } from './crdt/fields.ts';
+
+/** A disk is `low` if less than the reserve is free, and `full` if less than half of the reserve is free. */
+export type DiskLevel = 'ok' | 'low' | 'full';
+
+const mib = 2 ** 20;
+/** To leave a level, a disk needs this much more space than the level's threshold. Otherwise, every compaction would flip it. */
+const recoveryFactor = 1.125;
+
+/** Returns 5% of the disk, within the bounds that flushes and compactions need. A tiny disk must fit its data twice. */
+export function defaultReserveBytes(diskBytes: number): number {
+  return Math.floor(Math.min(Math.max(0.05 * diskBytes, 256 * mib), 2_048 * mib, 0.6 * diskBytes));
+}
+
+export function diskLevelOf(freeBytes: number, reserveBytes: number, before: DiskLevel): DiskLevel {
+  if (freeBytes < (reserveBytes / 2) * (before === 'full' ? recoveryFactor : 1)) return 'full';
+  return freeBytes < reserveBytes * (before === 'ok' ? 1 : recoveryFactor) ? 'low' : 'ok';
+}
+
+/** Whether a change adds data to a key. A new key counts even if its value is empty. */
+export function addsData(before: VersionedRecord | undefined, after: VersionedRecord): boolean {
+  return hasData(after) && (!hasData(before) || growsRecord(before, after));
+}
+
+/** Whether a change deletes a key or shrinks its data. An overwrite of the same size takes space until the next compaction. */
+export function removesData(before: VersionedRecord | undefined, after: VersionedRecord): boolean {
+  if (!hasData(after)) return true;
+  return before !== undefined && !growsRecord(before, after) && growsRecord(after, before);
+}
+
+function hasData(record: VersionedRecord | undefined): boolean {
+  if (record === undefined) return false;
+  return (
+    record.versions.some(({ value }) => value !== undefined) || record.state?.fields.some(exists) === true
+  );
+}

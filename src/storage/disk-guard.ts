@@ -1,0 +1,127 @@
+/** Watches the free disk space, and rejects new data before the disk is full. The rules are in core/disk-reserve.ts. */
+
+import type { VersionedRecord } from '../core/causality/record.ts';
+import { bytesInPlaceMax } from '../core/causality/record-growth.ts';
+import { OperationError } from '../core/coordinator/failure.ts';
+import {
+  addsData,
+  type DiskLevel,
+  defaultReserveBytes,
+  diskLevelOf,
+  removesData,
+} from '../core/disk-reserve.ts';
+import { decodeLinearizableRecord } from '../core/linearizable/linearizable-record-codec.ts';
+import type { Logger } from '../observe/log.ts';
+import type { MeasureSpace } from './data-directory/disk-space.ts';
+import { EngineError } from './engine.ts';
+
+export interface DiskGuardDependencies {
+  readonly log: Logger;
+  readonly measure: MeasureSpace;
+}
+
+export interface DiskGuardOptions {
+  readonly node: string;
+  /** See `storage.reserve_bytes`. */
+  readonly reserveBytes: number | undefined;
+}
+
+/** A write that was rejected to protect the reserve. Nothing was stored, and the store keeps working. */
+export class NoSpaceError extends EngineError {
+  constructor(message: string) {
+    super('disk-full', message);
+  }
+}
+
+const measureEveryMs = 500;
+
+export class DiskGuard {
+  readonly #deps: DiskGuardDependencies;
+  readonly #options: DiskGuardOptions;
+  #reusableBytes: () => number = () => 0;
+  #level: DiskLevel = 'ok';
+  #freeBytes = Number.POSITIVE_INFINITY;
+  #reserveBytes = 0;
+  /** When the next measurement is due. It is infinite during a measurement, so that calls don't pile up on a hung disk. */
+  #dueMs = 0;
+
+  constructor(dependencies: DiskGuardDependencies, options: DiskGuardOptions) {
+    this.#deps = dependencies;
+    this.#options = options;
+  }
+
+  /** True if this node starts no write that adds data. A full disk is also low. */
+  get isLow(): boolean {
+    return this.#level !== 'ok';
+  }
+
+  /** True if this node also rejects data from other nodes. */
+  get isFull(): boolean {
+    return this.#level === 'full';
+  }
+
+  get reserveBytes(): number {
+    return this.#reserveBytes;
+  }
+
+  get problem(): string {
+    const [free, reserve] = [this.#freeBytes, this.#reserveBytes].map((bytes) => Math.round(bytes / 2 ** 20));
+    return `the disk of ${this.#options.node} is almost full (${free} MiB free, ${reserve} MiB reserved), so the node rejects new data`;
+  }
+
+  /** Takes the first measurement. `reusableBytes` returns the free space inside the engine's files. */
+  open(reusableBytes: () => number): Promise<void> {
+    this.#reusableBytes = reusableBytes;
+    return this.poll(0);
+  }
+
+  /** Measures the free space if a measurement is due. */
+  async poll(nowMs: number): Promise<void> {
+    if (nowMs < this.#dueMs) return;
+    this.#dueMs = Number.POSITIVE_INFINITY;
+    const space = await this.#deps.measure();
+    this.#dueMs = nowMs + measureEveryMs;
+    this.#reserveBytes =
+      space === undefined ? 0 : (this.#options.reserveBytes ?? defaultReserveBytes(space.size));
+    this.#update(space === undefined ? Number.POSITIVE_INFINITY : space.free + this.#reusableBytes());
+  }
+
+  /** Counts a write immediately, because a fast writer could use up a small reserve between two measurements. */
+  wrote(bytes: number): void {
+    this.#update(Math.max(0, this.#freeBytes - bytes));
+  }
+
+  /** Returns the error for a client whose write would add data while the disk is low. */
+  rejection(): OperationError {
+    return new OperationError({ kind: 'disk-full', outcome: 'not-applied', problem: this.problem });
+  }
+
+  /** Checks a version that this node is about to create. Throws NoSpaceError. */
+  checkWrite(before: VersionedRecord | undefined, after: VersionedRecord): void {
+    if (this.isLow && addsData(before, after)) throw new NoSpaceError(this.problem);
+    this.checkMerge(before, after);
+  }
+
+  /** Checks a write, hint or repair from another node. Throws NoSpaceError. */
+  checkMerge(before: VersionedRecord | undefined, after: VersionedRecord): void {
+    if (this.isFull && !removesData(before, after)) throw new NoSpaceError(this.problem);
+  }
+
+  /** Checks a linearizable record. The same size is allowed, because a new leader rewrites a key to read it. Throws NoSpaceError. */
+  checkAccept(before: Uint8Array | undefined, after: Uint8Array): void {
+    if (!this.isFull) return;
+    const held = before && decodeLinearizableRecord(before).value;
+    const { value } = decodeLinearizableRecord(after);
+    if (value !== undefined && (held === undefined || value.length > held.length + bytesInPlaceMax))
+      throw new NoSpaceError(this.problem);
+  }
+
+  #update(freeBytes: number): void {
+    const before = this.#level;
+    this.#freeBytes = freeBytes;
+    this.#level = diskLevelOf(freeBytes, this.#reserveBytes, before);
+    if (this.#level === before) return;
+    if (this.isLow) this.#deps.log.warn({ disk: this.#level }, this.problem);
+    else this.#deps.log.info('the disk has enough free space, so the node accepts new data again');
+  }
+}
