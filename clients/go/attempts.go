@@ -34,6 +34,11 @@ type operation struct {
 	atMostOnce bool
 	// staysInRegion is true for a CRDT update, which stays in the region of an attempt that may have been applied.
 	staysInRegion bool
+	// idempotent is true for a write that is safe to resend while an earlier attempt is in flight.
+	idempotent bool
+	// optional is true if the operation should fail when the endpoint in at is unresponsive.
+	optional bool
+	start    startDeadline
 }
 
 // attempts holds the retry state of one operation.
@@ -138,30 +143,42 @@ func raceBackoff(races int, cycle time.Duration) time.Duration {
 // attempt runs an operation, retrying until it succeeds or fails permanently. The callback makes a single attempt
 // against a.endpoint. If that attempt fails, the callback also reports whether the request may have been sent.
 func (c *Client) attempt(ctx context.Context, op operation, once func(ctx context.Context, a *attempts) (sent bool, err error)) error {
-	ctx, cancel := context.WithTimeout(ctx, c.options.timeout)
-	defer cancel()
+	deadline := time.Now().Add(c.options.timeout)
 	if err := cmp.Or(ctx.Err(), c.closedError()); err != nil {
 		return notStarted(op, codeOf(err), err)
 	}
-	ctx = c.options.traced(ctx)
+	caller := c.options.traced(ctx)
+	ctx, cancel := context.WithDeadline(caller, deadline)
+	defer cancel()
 	a := &attempts{op: op, limit: c.options.attempts}
 	var origin *endpoint
 	for {
 		c.regions.wait(ctx)
 		a.endpoint = c.routeOperation(op, a.endpoint)
+		if op.write && c.monitor.rejects(ctx, a.endpoint) {
+			continue
+		}
 		if origin != nil {
 			a.endpoint = c.regions.near(ctx, origin, a.endpoint)
 		}
 		a.count++
+		flight := a.newFlight(c.monitor, cancel)
+		c.monitor.begin(flight)
 		sent, err := once(ctx, a)
-		if err == nil {
+		if err = c.monitor.end(flight, err); err == nil {
 			return nil
+		}
+		if flight.abandoned {
+			// The attempts share one context until the monitor cancels it, which saves an allocation for most calls.
+			ctx, cancel = context.WithDeadline(caller, deadline)
+			defer cancel()
 		}
 		ended := cmp.Or(ctx.Err(), c.closedError())
 		f := failureOf(err, sent)
+		a.op.start.failed(c.monitor, f)
 		failed := a.failed(f, ended)
 		delay, again := a.next(f, ended != nil, remaining(ctx))
-		if !again {
+		if !again || flight.abandoned && op.optional {
 			return failed
 		}
 		if op.staysInRegion && a.unknown {

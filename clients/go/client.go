@@ -42,6 +42,7 @@ type Client struct {
 
 	linearizable linearizableBuckets
 
+	monitor *monitor // Nil if the client has no other endpoint to use.
 	regions *regions
 	// hasRegions is true if the options or an update's read have shown that the cluster has regions.
 	hasRegions atomic.Bool
@@ -52,7 +53,7 @@ type Client struct {
 }
 
 // NewClient returns a client for the cluster at the given "host:port" endpoints. One endpoint is enough. With several,
-// the client spreads the load across them and skips any that are down. To connect with a URL or with environment
+// the client spreads the load across them and skips any that are down or slow. To connect with a URL or with environment
 // variables, use [Connect] or [FromEnv].
 //
 // The client connects in the background, so NewClient succeeds even if nodes are down. Call [Client.Close] when you are
@@ -81,6 +82,9 @@ func NewClient(endpoints []string, opts ...Option) (*Client, error) {
 	c.hasRegions.Store(c.impliesRegions())
 	if c.regions, err = newRegions(c); err != nil {
 		return nil, errors.Join(err, c.Close())
+	}
+	if o.directRouting || len(endpoints) > 1 {
+		c.monitor = &monitor{client: c, flights: make(map[*flight]struct{})}
 	}
 	if o.directRouting {
 		c.routing = newRouting(c)
@@ -134,7 +138,7 @@ func (c *Client) route(key Key, last *endpoint) *endpoint {
 		}
 	}
 	next := c.endpoints.next(last)
-	if c.routing != nil && rankOf(next.state()) == worstRank {
+	if c.routing != nil && next.rank() >= ejectedRank {
 		if discovered := c.routing.usable(last); discovered != nil {
 			return discovered
 		}
@@ -153,6 +157,14 @@ func (c *Client) routeOperation(op operation, last *endpoint) *endpoint {
 		}
 	}
 	return c.route(op.key, last)
+}
+
+// knownEndpoints returns a new slice of the configured endpoints and those that direct routing has discovered.
+func (c *Client) knownEndpoints() []*endpoint {
+	if c.routing != nil {
+		return c.routing.all()
+	}
+	return slices.Clone(c.endpoints.all)
 }
 
 // observe records the cluster map version that a response reported.
@@ -278,7 +290,7 @@ func WithBatching(enabled bool) Option {
 }
 
 // WithDialOptions adds gRPC dial options, such as interceptors. They are applied after the client's own options, so
-// they can override them. So that interceptors see exactly the program's calls, this option changes the defaults to
+// they can override them. So that interceptors see each of the program's calls, this option changes the defaults to
 // WithBatching(false) and [WithoutDirectRouting].
 func WithDialOptions(opts ...grpc.DialOption) Option {
 	return func(o *options) { o.dial = append(o.dial, opts...) }

@@ -1,6 +1,7 @@
 package kindred
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,6 +22,13 @@ type endpoint struct {
 	kv      kindredv1.KeyValueServiceClient
 	batcher *batcher // Nil if batching is off.
 	streams streamPool
+
+	health endpointHealth
+	// probedAt is when the last probe ended.
+	probedAt time.Time
+	// checking is done when the current probe has ended or the endpoint is ejected.
+	checking context.Context
+	checked  context.CancelFunc
 }
 
 // fixedWindows turns off gRPC's bandwidth estimation, which sends a ping for nearly every response at low load. The
@@ -54,9 +62,18 @@ func (e *endpoint) close() error {
 	return errors.Join(e.conn.Close(), e.streams.close())
 }
 
-// usable reports whether a call would be sent immediately. It also reconnects an idle channel for later calls.
+// usable reports whether a call would be sent immediately to a responsive node. It also reconnects an idle channel.
 func (e *endpoint) usable() bool {
-	return e.state() == connectivity.Ready
+	return e.rank() == 0
+}
+
+func (e *endpoint) ejected() bool { return e.health.ejected.Load() }
+
+func (e *endpoint) rank() int {
+	if e.ejected() {
+		return max(ejectedRank, rankOf(e.state()))
+	}
+	return rankOf(e.state())
 }
 
 func (e *endpoint) state() connectivity.State {
@@ -107,6 +124,12 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 	all := es.active()
 	var start int
 	if last == nil {
+		if slices.ContainsFunc(all, (*endpoint).ejected) {
+			// Otherwise, the endpoint after an ejected one would get all of its calls.
+			if usable := slices.DeleteFunc(slices.Clone(all), func(e *endpoint) bool { return !e.usable() }); len(usable) > 0 {
+				all = usable
+			}
+		}
 		start = es.position(len(all))
 	} else {
 		start = slices.Index(all, last) + 1
@@ -115,7 +138,7 @@ func (es *endpoints) next(last *endpoint) *endpoint {
 	bestRank := worstRank + retryRank + 1
 	for i := range all {
 		e := all[(start+i)%len(all)]
-		rank := rankOf(e.state())
+		rank := e.rank()
 		if e == last {
 			rank += retryRank
 		}
@@ -150,11 +173,11 @@ func (es *endpoints) position(count int) int {
 }
 
 // nextForWatch spreads watches evenly, because each node limits their number. Unlike next, it doesn't skip endpoints that
-// are still connecting. It returns nil if every endpoint is down.
+// are still connecting. It returns nil if every endpoint is down or ejected.
 func (es *endpoints) nextForWatch() *endpoint {
 	all := es.active()
 	for range all {
-		if e := all[es.watchCursor.Add(1)%uint32(len(all))]; rankOf(e.state()) < worstRank {
+		if e := all[es.watchCursor.Add(1)%uint32(len(all))]; e.rank() < ejectedRank {
 			return e
 		}
 	}
@@ -164,8 +187,9 @@ func (es *endpoints) nextForWatch() *endpoint {
 const (
 	// retryRank is the rank given to the endpoint of the previous attempt. That endpoint is a worse choice than an
 	// endpoint that is still connecting, but a better choice than an endpoint that is down.
-	retryRank = 2
-	worstRank = 4
+	retryRank   = 2
+	ejectedRank = 4
+	worstRank   = 7
 )
 
 func rankOf(state connectivity.State) int {

@@ -186,11 +186,7 @@ func settingsMismatch(op operation, wanted *kindredv1.CreateBucketRequest, exist
 // awaitBucket waits until every endpoint that is up has the bucket. The server waits for that only on behalf of the call
 // that creates the bucket.
 func (c *Client) awaitBucket(ctx context.Context, name string) error {
-	all := c.endpoints.all
-	if c.routing != nil {
-		all = c.routing.all()
-	}
-	for _, e := range all {
+	for _, e := range c.knownEndpoints() {
 		deadline := time.Now().Add(c.options.timeout)
 		for tries := 1; rankOf(e.state()) < worstRank && c.regions.allows(e); tries++ {
 			_, err := c.bucketSettings(ctx, name, e)
@@ -215,7 +211,7 @@ func (c *Client) bucketSettings(ctx context.Context, name string, at *endpoint) 
 	get := func(ctx context.Context, conn grpc.ClientConnInterface, to grpc.CallOption) (*kindredv1.GetBucketResponse, error) {
 		return kindredv1.NewBucketServiceClient(conn).GetBucket(ctx, &kindredv1.GetBucketRequest{Name: name}, to)
 	}
-	response, err := invoke(ctx, c, operation{name: "get bucket", at: at}, get)
+	response, err := invoke(ctx, c, operation{name: "get bucket", at: at, optional: at != nil}, get)
 	return settingsFromProto(response.GetBucket()), err
 }
 

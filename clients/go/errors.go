@@ -105,6 +105,7 @@ const (
 	ReasonResumeInvalid     = Reason(kindredv1.ErrorReason_ERROR_REASON_RESUME_INVALID)
 	ReasonNodeDraining      = Reason(kindredv1.ErrorReason_ERROR_REASON_NODE_DRAINING)
 	ReasonStorageFailed     = Reason(kindredv1.ErrorReason_ERROR_REASON_STORAGE_FAILED)
+	ReasonLateWrite         = Reason(kindredv1.ErrorReason_ERROR_REASON_LATE_WRITE)
 	ReasonRetryUnsafe       = Reason(kindredv1.ErrorReason_ERROR_REASON_RETRY_UNSAFE)
 	ReasonContention        = Reason(kindredv1.ErrorReason_ERROR_REASON_CONTENTION)
 	ReasonRequestForgotten  = Reason(kindredv1.ErrorReason_ERROR_REASON_REQUEST_FORGOTTEN)
@@ -120,7 +121,7 @@ func (r Reason) String() string {
 func (r Reason) transient() bool {
 	switch r {
 	case ReasonNotEnoughReplicas, ReasonQuorumTimeout, ReasonReplicaFailure, ReasonContextNotReached,
-		ReasonNodeOverloaded, ReasonDiskFull, ReasonNodeDraining, ReasonStorageFailed, ReasonRetryUnsafe,
+		ReasonNodeOverloaded, ReasonDiskFull, ReasonNodeDraining, ReasonStorageFailed, ReasonRetryUnsafe, ReasonLateWrite,
 		ReasonContention:
 		return true
 	}

@@ -214,7 +214,7 @@ func unaryWrite[Request, Response any](
 	if err := op.invalidTTL(request); err != nil {
 		return nil, false, err
 	}
-	err = c.attempt(ctx, op, func(ctx context.Context, a *attempts) (sent bool, err error) {
+	err = c.attempt(ctx, op.resending(request), func(ctx context.Context, a *attempts) (sent bool, err error) {
 		if unknown = a.unknown; unknown {
 			markRetry(request)
 		}

@@ -140,6 +140,8 @@ func TestLockIsFreeAfterCancellationAtAnyStep(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			var calls atomic.Int32
+			canceledAt := make(chan time.Time, 1)
+			context.AfterFunc(ctx, func() { canceledAt <- time.Now() })
 			arrive := func(call context.Context) {
 				if calls.Add(1) == step+1 {
 					cancel()
@@ -179,6 +181,7 @@ func TestLockIsFreeAfterCancellationAtAnyStep(t *testing.T) {
 			}
 			select {
 			case causal := <-deleted:
+				t.Logf("the lock was free after %v", time.Since(<-canceledAt))
 				if causal != "ours" {
 					t.Errorf("deleted with the context %q", causal)
 				}

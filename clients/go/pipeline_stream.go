@@ -83,6 +83,9 @@ func (s *opStream) run() {
 		return
 	}
 	defer release()
+	f := &flight{endpoint: s.endpoint, stream: true}
+	s.pipeline.client.monitor.begin(f)
+	defer s.pipeline.client.monitor.end(f, nil)
 	stream, err := kindredv1.NewKeyValueServiceClient(conn).Pipeline(s.ctx)
 	if err != nil {
 		s.end(err)

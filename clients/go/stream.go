@@ -37,7 +37,7 @@ func follow[Message any](
 		a.endpoint = c.routeOperation(op, a.endpoint)
 		a.count++
 		delivered := false
-		err := readInRegion(c.options.traced(ctx), view, a.endpoint, open, func(message *Message) bool {
+		err := readInRegion(c.options.traced(ctx), c.monitor, view, a.endpoint, open, func(message *Message) bool {
 			a.count, a.misconfigured, delivered = 1, "", true
 			return take(message)
 		})
@@ -71,14 +71,16 @@ func follow[Message any](
 type opener[Message any] func(context.Context, grpc.ClientConnInterface) (grpc.ServerStreamingClient[Message], error)
 
 // readInRegion is like readStream, but interrupts the stream when the client leaves the view's region.
-func readInRegion[Message any](ctx context.Context, view *regionView, e *endpoint, open opener[Message], take func(*Message) bool) error {
+func readInRegion[Message any](
+	ctx context.Context, m *monitor, view *regionView, e *endpoint, open opener[Message], take func(*Message) bool,
+) error {
 	if view == nil {
-		return readStream(ctx, e, open, take)
+		return readStream(ctx, m, e, open, take)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(view.stay, cancel)()
-	err := readStream(ctx, e, open, take)
+	err := readStream(ctx, m, e, open, take)
 	if err != nil && view.stay.Err() != nil {
 		return status.Error(codes.Unavailable, "the client switched to another region")
 	}
@@ -86,7 +88,7 @@ func readInRegion[Message any](ctx context.Context, view *regionView, e *endpoin
 }
 
 // readStream opens a stream on one of the endpoint's stream channels, and reads it until it fails or take returns false.
-func readStream[Message any](ctx context.Context, e *endpoint, open opener[Message], take func(*Message) bool) error {
+func readStream[Message any](ctx context.Context, m *monitor, e *endpoint, open opener[Message], take func(*Message) bool) (err error) {
 	conn, release, err := e.streams.acquire()
 	if err != nil {
 		return err
@@ -94,6 +96,9 @@ func readStream[Message any](ctx context.Context, e *endpoint, open opener[Messa
 	defer release()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	f := &flight{endpoint: e, stream: true, cancel: cancel}
+	m.begin(f)
+	defer func() { err = m.end(f, err) }()
 	stream, err := open(ctx, conn)
 	for err == nil {
 		var message *Message

@@ -62,7 +62,7 @@ func (p *streamPool) acquire() (conn *grpc.ClientConn, release func(), err error
 
 // lagging reports whether a channel is waiting to reconnect although the node is up. Calls on it would fail immediately.
 func (p *streamPool) lagging(c *streamChannel) bool {
-	return c.conn.GetState() == connectivity.TransientFailure && p.endpoint.usable()
+	return c.conn.GetState() == connectivity.TransientFailure && p.endpoint.state() == connectivity.Ready
 }
 
 func (p *streamPool) release(c *streamChannel) {

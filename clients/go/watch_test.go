@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/pprof"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -139,4 +142,43 @@ func TestBucketWatchReportsGapsAndInvalidValues(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v", got)
 	}
+}
+
+func TestCanceledStreamsLeaveNothingBehind(t *testing.T) {
+	var open atomic.Int32
+	serve := func(stream grpc.ServerStream, message any) error {
+		open.Add(1)
+		defer open.Add(-1)
+		err := stream.SendMsg(message)
+		<-stream.Context().Done()
+		return err
+	}
+	configure := func(n *fakeNode) {
+		n.onWatch = func(_ *kindredv1.WatchRequest, s watchStream) error {
+			return serve(s, &kindredv1.WatchResponse{Synced: true})
+		}
+		n.onScan = func(_ *kindredv1.ScanRequest, s scanStream) error { return serve(s, page("a", "after a", false)) }
+	}
+	c := dialNodes(t, []*fakeNode{startNode(t, configure), startNode(t, configure)})
+	for _, e := range c.endpoints.all {
+		e.streams.idleTimeout = 0
+	}
+	hasGoroutines := func() bool {
+		var profile strings.Builder
+		return pprof.Lookup("goroutine").WriteTo(&profile, 1) != nil || strings.Contains(profile.String(), "canceled streams")
+	}
+	// A goroutine inherits the labels of the one that starts it.
+	pprof.Do(t.Context(), pprof.Labels("test", "canceled streams"), func(ctx context.Context) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		for range c.Watch("b").All(ctx) {
+			for range c.Scan("b").All(ctx) {
+				if ctx.Err() == nil && (open.Load() != 2 || !hasGoroutines()) {
+					t.Error("the test doesn't see the open streams")
+				}
+				cancel()
+			}
+		}
+	})
+	waitUntil(t, "the streams and their goroutines have ended", func() bool { return open.Load() == 0 && !hasGoroutines() })
 }

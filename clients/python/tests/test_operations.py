@@ -36,6 +36,7 @@ TRANSIENT = (
     Reason.NODE_DRAINING,
     Reason.STORAGE_FAILED,
     Reason.RETRY_UNSAFE,
+    Reason.LATE_WRITE,
     Reason.CONTENTION,
 )
 

@@ -21,6 +21,7 @@ pub(crate) fn is_transient(reason: ErrorReason) -> bool {
             | ErrorReason::NodeDraining
             | ErrorReason::StorageFailed
             | ErrorReason::RetryUnsafe
+            | ErrorReason::LateWrite
             | ErrorReason::Contention
     )
 }

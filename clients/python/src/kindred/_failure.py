@@ -28,6 +28,7 @@ _TRANSIENT = frozenset(
         Reason.NODE_DRAINING,
         Reason.STORAGE_FAILED,
         Reason.RETRY_UNSAFE,
+        Reason.LATE_WRITE,
         Reason.CONTENTION,
     }
 )

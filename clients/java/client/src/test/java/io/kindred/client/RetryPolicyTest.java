@@ -28,6 +28,7 @@ class RetryPolicyTest {
           ErrorReason.NODE_DRAINING,
           ErrorReason.STORAGE_FAILED,
           ErrorReason.RETRY_UNSAFE,
+          ErrorReason.LATE_WRITE,
           ErrorReason.CONTENTION);
 
   /** Always picks the longest delay that the jitter allows. */

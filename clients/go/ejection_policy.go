@@ -1,0 +1,114 @@
+package kindred
+
+// This file decides which endpoints to probe and to eject. Every client library runs the cases in
+// clients/conformance/ejection-policy.json.
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// A probe is late if it takes lateFactor times as long as the fastest one, plus lateMargin and the endpoint's distance.
+	lateFactor  = 4
+	lateMargin  = 25 * time.Millisecond
+	distanceMax = 200 * time.Millisecond
+	// silentMargin is much longer than lateMargin, so that a node that is merely busy gets to finish its calls.
+	silentMargin        = 300 * time.Millisecond
+	ticksToEject        = 2
+	ticksToReadmit      = 8
+	streamProbeInterval = 250 * time.Millisecond
+)
+
+// endpointHealth holds what the probes have shown about one endpoint. Only its atomic fields may be read concurrently.
+type endpointHealth struct {
+	// ejected makes the endpoint a last resort.
+	ejected atomic.Bool
+	// unresponsive is true if the endpoint's calls should move to another one.
+	unresponsive bool
+	// The caller sets hasWaitingCall and hasStream before each tick.
+	hasWaitingCall, hasStream bool
+
+	// streak counts the consecutive ticks that contradict ejected.
+	streak  int
+	probing bool
+	sentAt  time.Time
+	// silentSince is the start of the first probe after the last response, or zero.
+	silentSince time.Time
+	// roundTrip is zero unless a probe has succeeded since the last tick. distance is the shortest one so far.
+	roundTrip, distance time.Duration
+}
+
+func (h *endpointHealth) probeSent(now time.Time) {
+	h.probing, h.sentAt, h.silentSince = true, now, cmp.Or(h.silentSince, now)
+}
+
+func (h *endpointHealth) probeEnded(now time.Time, responded bool) {
+	if h.probing = false; responded {
+		h.roundTrip, h.silentSince = max(now.Sub(h.sentAt), 1), time.Time{}
+		h.distance = min(cmp.Or(h.distance, distanceMax), h.roundTrip)
+	}
+}
+
+// judge ejects and readmits endpoints. If none has responded, the client itself may be at fault, so nothing changes.
+func judge(now time.Time, all []*endpointHealth) {
+	fastest := cmp.Or(fastestOf(all, false), fastestOf(all, true))
+	room := max(1, len(all)/3)
+	for _, h := range all {
+		if h.ejected.Load() {
+			room--
+		}
+	}
+	for _, h := range all {
+		roundTrip, silence, ejected := h.roundTrip, now.Sub(cmp.Or(h.silentSince, now)), h.ejected.Load()
+		if h.roundTrip, h.unresponsive = 0, false; fastest == 0 {
+			continue
+		}
+		if late := max(roundTrip, silence) > lateFactor*fastest+lateMargin+h.distance; late || roundTrip > 0 {
+			if h.streak++; late == ejected {
+				h.streak = 0
+			}
+		}
+		silent := silence > lateFactor*fastest+silentMargin
+		if ejected && h.streak >= ticksToReadmit {
+			ejected, h.streak = false, 0
+		} else if !ejected && h.streak >= ticksToEject && (silent || room > 0) {
+			ejected, h.streak = true, 0
+			room--
+		}
+		h.ejected.Store(ejected)
+		h.unresponsive = ejected && silent
+	}
+}
+
+func fastestOf(all []*endpointHealth, ejected bool) (fastest time.Duration) {
+	for _, h := range all {
+		if h.roundTrip > 0 && h.ejected.Load() == ejected {
+			fastest = min(cmp.Or(fastest, h.roundTrip), h.roundTrip)
+		}
+	}
+	return fastest
+}
+
+// dueForProbe returns the indexes of the suspects, and of one other endpoint if a comparison or the caller needs one.
+func dueForProbe(now time.Time, all []*endpointHealth, needsOther bool) (due []int) {
+	other := -1
+	for i, h := range all {
+		silent, ejected := !h.silentSince.IsZero(), h.ejected.Load()
+		suspect := h.hasWaitingCall || silent || ejected || h.streak > 0
+		// An endpoint that stays down needs no comparison, so an outage adds no load to the others.
+		staysDown := ejected && silent && !h.hasWaitingCall && !h.hasStream
+		needsOther = needsOther || suspect && !staysDown
+		if suspect || h.hasStream && now.Sub(h.sentAt) >= streamProbeInterval {
+			due = append(due, i)
+		} else if other < 0 || h.sentAt.Before(all[other].sentAt) {
+			other = i
+		}
+	}
+	if needsOther && other >= 0 {
+		due = append(due, other)
+	}
+	return slices.DeleteFunc(due, func(i int) bool { return all[i].probing })
+}

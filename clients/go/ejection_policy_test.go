@@ -1,0 +1,56 @@
+package kindred
+
+import (
+	"encoding/json"
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestEjectionPolicy(t *testing.T) {
+	var cases []struct {
+		Name, Endpoints string
+		Ticks           []struct {
+			Times                                         int
+			Calls, Streams, Ejected, Unresponsive, Probes string
+			RoundTripsMs                                  map[string]time.Duration
+		}
+	}
+	text, err := os.ReadFile("../conformance/ejection-policy.json")
+	if err := errors.Join(err, json.Unmarshal(text, &cases)); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range cases {
+		now := time.Now()
+		var all []*endpointHealth
+		for range c.Endpoints {
+			all = append(all, new(endpointHealth))
+		}
+		for step, tick := range c.Ticks {
+			for range tick.Times {
+				now = now.Add(tickInterval)
+				for i, name := range c.Endpoints {
+					all[i].hasWaitingCall, all[i].hasStream = strings.ContainsRune(tick.Calls, name), strings.ContainsRune(tick.Streams, name)
+				}
+				judge(now, all)
+				due := dueForProbe(now, all, false)
+				for i, name := range c.Endpoints {
+					h, in := all[i], func(names string) bool { return strings.ContainsRune(names, name) }
+					got := [3]bool{h.ejected.Load(), h.unresponsive, slices.Contains(due, i)}
+					if got != [3]bool{in(tick.Ejected), in(tick.Unresponsive), in(tick.Probes)} {
+						t.Errorf("%s, step %d: %c is ejected, unresponsive, probed: %v", c.Name, step, name, got)
+					}
+					if in(tick.Probes) {
+						h.probeSent(now)
+					}
+					if ms, ok := tick.RoundTripsMs[string(name)]; ok {
+						h.probeEnded(h.sentAt.Add(ms*time.Millisecond), true)
+					}
+				}
+			}
+		}
+	}
+}

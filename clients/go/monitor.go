@@ -1,0 +1,166 @@
+package kindred
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
+)
+
+const (
+	// tickInterval is an average. Ticks are random, so that they can't fall in step with a node whose CPU is throttled.
+	tickInterval = 100 * time.Millisecond
+	idleTicksMax = 10
+)
+
+var errUnresponsive = status.Error(codes.Unavailable, "the node stopped responding")
+
+// A flight is an attempt or a stream that is in progress.
+type flight struct {
+	endpoint *endpoint
+	stream   bool
+	// cancel is nil unless the flight is safe to resend, which it is after window.
+	cancel    context.CancelFunc
+	window    time.Duration
+	startedAt time.Time
+	abandoned bool
+}
+
+// A monitor probes the endpoints on which calls are waiting, and cancels the flights of an unresponsive one. Its
+// goroutine runs only while the client is in use. A client with a single endpoint has a nil monitor, which does nothing.
+type monitor struct {
+	client *Client
+
+	// mu also guards the health and the probe state of the endpoints.
+	mu      sync.Mutex
+	flights map[*flight]struct{}
+	// ticksLeft is zero if the goroutine isn't running.
+	ticksLeft int
+	clock     clusterClock
+}
+
+func (m *monitor) begin(f *flight) {
+	if m == nil {
+		return
+	}
+	f.startedAt = time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.flights[f] = struct{}{}
+	m.keepRunning()
+}
+
+// end returns the flight's error, or errUnresponsive if the monitor caused that error.
+func (m *monitor) end(f *flight, err error) error {
+	if m == nil {
+		return err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.flights, f)
+	if f.window > 0 && !f.endpoint.ejected() {
+		m.clock.slowest = max(m.clock.slowest, time.Since(f.startedAt))
+	}
+	if f.abandoned && status.Code(err) == codes.Canceled {
+		return errUnresponsive
+	}
+	return err
+}
+
+// rejects probes an endpoint before a write, unless it was probed recently, and reports whether that got it ejected. A
+// write that is sent to a frozen node without the cluster's clock could not be resent.
+func (m *monitor) rejects(ctx context.Context, e *endpoint) bool {
+	if m == nil || e.ejected() {
+		return false
+	}
+	m.mu.Lock()
+	if time.Since(e.probedAt) < clockLifetime {
+		m.mu.Unlock()
+		return false
+	}
+	if !e.health.probing {
+		m.probe(e)
+	}
+	m.keepRunning()
+	checking := e.checking
+	m.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, remaining(ctx)/2)
+	defer cancel()
+	select {
+	case <-checking.Done():
+	case <-ctx.Done():
+	}
+	return e.ejected()
+}
+
+// keepRunning starts the goroutine if necessary. The caller must hold m.mu.
+func (m *monitor) keepRunning() {
+	if m.ticksLeft == 0 {
+		m.clock.slowest = 0
+		go func() {
+			for sleep(m.client.ctx, tickInterval/2+rand.N(tickInterval)) && m.tick() {
+			}
+		}()
+	}
+	m.ticksLeft = idleTicksMax
+}
+
+func (m *monitor) tick() (again bool) {
+	endpoints := slices.DeleteFunc(m.client.knownEndpoints(), func(e *endpoint) bool { return !m.client.regions.allows(e) })
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	all := make([]*endpointHealth, len(endpoints))
+	for i, e := range endpoints {
+		all[i], e.health.hasWaitingCall, e.health.hasStream = &e.health, false, false
+	}
+	judge(now, all)
+	for f := range m.flights {
+		h, waited := &f.endpoint.health, now.Sub(f.startedAt)
+		h.hasStream = h.hasStream || f.stream
+		h.hasWaitingCall = h.hasWaitingCall || !f.stream && waited >= lateMargin
+		if h.unresponsive && f.cancel != nil && waited >= f.window {
+			f.abandoned = true
+			f.cancel()
+		}
+	}
+	for _, e := range endpoints {
+		if e.ejected() {
+			e.checked()
+		}
+	}
+	for _, i := range dueForProbe(now, all, m.clock.tick(now)) {
+		m.probe(endpoints[i])
+	}
+	if len(m.flights) == 0 {
+		m.ticksLeft--
+	}
+	return m.ticksLeft > 0
+}
+
+// probe starts a probe. The caller must hold m.mu.
+func (m *monitor) probe(e *endpoint) {
+	e.health.probeSent(time.Now())
+	e.checking, e.checked = context.WithCancel(context.Background())
+	go func() {
+		ctx, cancel := context.WithTimeout(m.client.ctx, probeTimeout)
+		defer cancel()
+		response, err := kindredv1.NewProbeServiceClient(e.conn).Probe(ctx, new(kindredv1.ProbeRequest))
+		// Any status from the node is a response. Before 0.4.0, it is UNIMPLEMENTED.
+		responded := !slices.Contains([]codes.Code{codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown}, status.Code(err))
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		e.probedAt = time.Now()
+		e.health.probeEnded(e.probedAt, responded)
+		if responded && !e.ejected() {
+			m.clock.set(e.probedAt, response.GetClockMicros(), e.health.roundTrip)
+		}
+		e.checked()
+	}()
+}
