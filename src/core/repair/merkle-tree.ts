@@ -33,6 +33,9 @@ export type TreeHash = Token;
 /** The digest used for a record that fails its checksum, so that a corrupt replica never looks equal to an intact one. */
 export const corruptDigest: TreeHash = { high: 0x64616d61, low: 0x67656421 };
 
+/** The hash of a partition whose tree is still being built. An exchange skips such a partition. */
+const unbuiltHash: TreeHash = { high: 0xffffffff, low: 0xffffffff };
+
 /** Returns a key's leaf within its partition: the six token bits after those that select the partition. */
 export function leafOf(token: Token, partitionCount: number): number {
   // There are at most 2^16 partitions, so these bits are always in the high half.
@@ -177,6 +180,8 @@ export interface PartitionTrees {
   /** Returns `undefined` for an empty partition. */
   of(partition: PartitionId): PartitionTree | undefined;
   hashOfAll(partitions: readonly PartitionId[]): TreeHash;
+  /** If omitted, every tree is complete. */
+  isUnbuilt?(partition: PartitionId): boolean;
 }
 
 export function groupCount(sharedCount: number): number {
@@ -221,7 +226,8 @@ export function treeHashes(
         return undefined;
       const children = parents.flatMap((group) => partitionsOfGroup(shared, group));
       const hashes = new HashWriter(children.length);
-      for (const partition of children) hashes.write(trees.of(partition)?.hash ?? nothing);
+      for (const partition of children)
+        hashes.write(trees.isUnbuilt?.(partition) ? unbuiltHash : (trees.of(partition)?.hash ?? nothing));
       return hashes.bytes;
     }
     case 3: {
@@ -234,6 +240,17 @@ export function treeHashes(
       return hashes.bytes;
     }
   }
+}
+
+/** Returns this node's partition hashes, changed to match the peer's wherever either node's tree is still being built. */
+export function skippingUnbuilt(own: Uint8Array, theirs: Uint8Array): Uint8Array {
+  if (own.length !== theirs.length) return own;
+  const hashes = own.slice();
+  for (let at = 0; at < own.length; at += treeHashBytes) {
+    const pair = [own.subarray(at, at + treeHashBytes), theirs.subarray(at, at + treeHashBytes)] as const;
+    if (pair.some((hash) => hash.every((byte) => byte === 0xff))) hashes.set(pair[1], at);
+  }
+  return hashes;
 }
 
 /** The hash of the empty set. */

@@ -25,7 +25,7 @@ export interface ReconfigurationParts {
 }
 
 export function wireReconfiguration(
-  { env, log, layout, background, metrics }: Foundation,
+  { env, log, layout, background, metrics, diskGuard }: Foundation,
   parts: {
     readonly replica: ReplicaParts;
     readonly peers: Peers;
@@ -56,6 +56,7 @@ export function wireReconfiguration(
     unownedRecords: new UnownedRecords({ ...shared, trees, recordCache }),
     droppedBuckets,
     hints: new HintTransfer({ ...shared, metrics, hints: store.hints, replay }),
+    diskGuard,
     diskFree: () => space?.last?.free ?? 0,
     settledEpoch: () =>
       findSettledEpoch({
@@ -72,11 +73,11 @@ export function wireReconfiguration(
 }
 
 export function wirePartitionCopy(
-  { env, layout, background, keyHash64 }: Foundation,
+  { env, layout, background, keyHash64, diskGuard }: Foundation,
   { replica: { records, trees }, peers }: { readonly replica: ReplicaParts; readonly peers: Peers },
   { background: { keysPerSecond } }: Config,
 ): CopyPartitions {
   const throttle = background.throttle('rebuild');
-  const dependencies = { env, layout, keyHash64, records, trees, peers, throttle, keysPerSecond };
+  const dependencies = { env, layout, keyHash64, records, trees, peers, throttle, keysPerSecond, diskGuard };
   return (request, signal) => new PartitionCopy(dependencies, request, signal).run();
 }

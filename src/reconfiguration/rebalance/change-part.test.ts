@@ -76,6 +76,7 @@ function partOf(self: string, replication = 3, [oldNodes, nextNodes] = ['abc', '
     settledEpoch: async () => 77,
     isLevel: () => false,
     diskFree: () => 1,
+    diskGuard: { isLow: false },
   };
   const part = new ChangePart(dependencies);
   const settle = async (): Promise<void> => {

@@ -11,6 +11,7 @@
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import {
   type CopyPlan,
+  mayStayBehind,
   mustCompare,
   mustRaiseEpochFloor,
   planCopy,
@@ -20,6 +21,7 @@ import type { CopyCounts } from '../../core/cluster-map/copy-sources.ts';
 import type { NodeId, PartitionId } from '../../core/identity.ts';
 import type { OwnerClass } from '../../core/layout/owner-class.ts';
 import { bucketNameOf } from '../../core/layout/record-key.ts';
+import { partitionOf, tokenOf } from '../../core/layout/token.ts';
 import { type Throttle, unthrottled } from '../../core/rate-limit/throttle.ts';
 import { Semaphore } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
@@ -41,6 +43,7 @@ interface Exchange {
   readonly throttle: Throttle;
   readonly isTransfer: boolean;
   readonly keys: readonly Uint8Array[] | undefined;
+  readonly mayLack: (where: 'here' | 'there', recordKey: Uint8Array) => boolean;
   readonly signal: AbortSignal;
 }
 
@@ -69,6 +72,7 @@ export interface ChangePartDependencies {
    */
   readonly settledEpoch: () => Promise<number>;
   readonly diskFree: () => number;
+  readonly diskGuard: { readonly isLow: boolean };
   /** Returns true if this store is in sync, so that it can vote on linearizable keys in place of a lost store. */
   readonly isLevel: () => boolean;
 }
@@ -222,7 +226,7 @@ export class ChangePart implements BackgroundService {
     this.#plan = plan;
     this.#counts.partitionsDone = incoming.size - missing.size;
     if (missing.size === 0) return true;
-    this.#waitsFor = 'copying';
+    this.#waitsFor = this.#deps.diskGuard.isLow ? 'waiting for free disk space' : 'copying';
     if (mustRaiseEpochFloor(plan)) await store.identity.epochs.raiseFloor();
     plan.isEpochFloorRaised = true;
     // Exclude lost replicas. If they were the only nodes that stored all of a partition's owner classes, the
@@ -255,7 +259,9 @@ export class ChangePart implements BackgroundService {
         if (this.#compared.has(name)) continue;
         this.#waitsFor = `running anti-entropy with ${peer}`;
         const keys = isTransfer ? this.#lateKeysFor(peer, ownerClass) : undefined;
-        const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys });
+        const mayLack: Exchange['mayLack'] = (where, recordKey) =>
+          !signal.aborted && this.#mayLack(where === 'here' ? self : peer, step, ownerClass, recordKey);
+        const end = await antiEntropy.compare({ ...options, peer, replication: ownerClass, keys, mayLack });
         // Fall back to a full exchange. For example, a local record may be corrupt and need repair from other replicas.
         if (end.kind === 'looked') lateWrites.forget();
         if (signal.aborted) return false;
@@ -267,6 +273,13 @@ export class ChangePart implements BackgroundService {
       }
     }
     return isComplete;
+  }
+
+  #mayLack(node: NodeId, step: ChangeStep, ownerClass: OwnerClass, recordKey: Uint8Array): boolean {
+    const { layout } = this.#deps;
+    const id = partitionOf(tokenOf(layout.hash64, recordKey), layout.partitions);
+    const changed = layout.changedPartitions(ownerClass).find(({ partition }) => partition === id);
+    return changed === undefined || mayStayBehind(node, step, changed, layout.regionOf);
   }
 
   /** Returns the keys that may still need to be transferred to a peer, or `undefined` if they're unknown. */

@@ -73,6 +73,7 @@ class Copying {
         }),
       },
       throttle: unthrottled,
+      diskGuard: { isLow: false },
       keysPerSecond: 1e9,
     };
     const request = {

@@ -23,9 +23,10 @@ export interface PartitionCopyDependencies extends CopiedRecordsDependencies, Co
     latencyMs(node: NodeId): number;
   };
   readonly throttle: Throttle;
+  readonly diskGuard: { readonly isLow: boolean };
 }
 
-/** Returns true if all partitions were copied. A newer map ends the copy early. Rejects with EngineError. */
+/** Returns true if all partitions were copied. A newer map or a lack of disk space ends the copy early. Rejects with EngineError. */
 export type CopyPartitions = (request: CopyRequest, signal: AbortSignal) => Promise<boolean>;
 
 /** Most partitions are small, so a high concurrency is needed to hide the latency of a distant or busy source. */
@@ -68,7 +69,7 @@ export class PartitionCopy {
 
   /** Whether to stop copying. The copy stops as soon as this node starts storing a newer map, which may delete a bucket. */
   get #isOver(): boolean {
-    return this.#signal.aborted || this.#deps.layout.newest !== this.#mapNumber;
+    return this.#signal.aborted || this.#deps.diskGuard.isLow || this.#deps.layout.newest !== this.#mapNumber;
   }
 
   /**

@@ -268,19 +268,22 @@ export class AntiEntropy implements BackgroundService {
     for (const replication of layout.classNumbers) {
       if (trees.sharedPartitions(peer.node, replication, 'owned').length === 0) continue;
       const startedAtMs = tombstones.exchangeStart();
-      const outcome = await this.#compare({ peer: peer.node, replication, yieldsToHints: true }, noCounts());
+      const outcome = await this.#compare(
+        { peer: peer.node, replication, yieldsToHints: true, allowsPartial: true },
+        noCounts(),
+      );
       if (outcome.kind === 'equal' && outcome.mapNumber === layout.version) {
         const { process, storedMark: peerMark, mapNumber, place } = outcome;
         this.#succeeded({ peer: peer.node, replication, startedAtMs, process, peerMark, mapNumber, place });
         store = outcome.store;
         isPeerSyncing ||= outcome.isPeerSyncing === true;
         worst ??= 'equal';
-      } else worst = outcome.kind;
+      } else if (worst !== 'not-ready') worst = outcome.kind;
       if (outcome.kind === 'failed' && outcome.why === 'other-map') {
         // The two nodes have different maps. Retry soon, when the node that is behind will have fetched the newer map.
         peer.dueMs = Math.min(peer.dueMs, this.#randomlyMs(soonPart));
       }
-      if (outcome.kind !== 'equal' && outcome.kind !== 'looked') break;
+      if (outcome.kind === 'failed' || outcome.kind === 'stopped') break;
     }
     peer.lastOutcome = worst;
     if (worst === 'equal') peer.equalAtMs = env.clock.monotonicMs();

@@ -27,7 +27,7 @@ export interface ExchangeCallsDependencies {
 
 /** The maximum number of keys in a listing page. */
 const limitMax = 10_000;
-const nothing = new Uint8Array(0);
+const notReady: ReplyBody = { $case: 'treeHashes', value: { ready: false, hashes: new Uint8Array(0) } };
 
 /** Returns the handlers that serve a peer's exchange: reading tree hashes, listing keys, and the final flush. */
 export function exchangeCalls(
@@ -36,8 +36,8 @@ export function exchangeCalls(
   const { trees, storeRebuild, store, history, closing, logPlace } = dependencies;
   return {
     readTree: ({ replication, level, parents, changing }, { node }) => {
-      if (!trees.ready(replication) || storeRebuild.isCopying)
-        return { $case: 'treeHashes', value: { ready: false, hashes: nothing } };
+      if (storeRebuild.isCopying) return notReady;
+      const ready = trees.ready(replication);
       // The log position must be read before the trees.
       const place = level === 0 ? logPlace() : undefined;
       const hashes =
@@ -51,10 +51,11 @@ export function exchangeCalls(
             )
           : undefined;
       if (hashes === undefined) {
+        if (!ready) return notReady;
         return replicaError(ReplicaError_Kind.KIND_INVALID, `invalid parents for tree level ${level}`);
       }
       const reported = place && { log: place.log, logPosition: place.position };
-      return { $case: 'treeHashes', value: { ready: true, hashes, ...reported } };
+      return { $case: 'treeHashes', value: { ready, hashes, ...reported } };
     },
 
     listLeaf: (call, { node }) => {

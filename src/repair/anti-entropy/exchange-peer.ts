@@ -39,9 +39,9 @@ export interface ExchangeFailure {
   readonly kind: 'failed';
   /**
    * `away`: no connection, or a timeout. `refused`: the peer rejected the request. `disk`: the peer's disk failed. `other-map`:
-   * either node's cluster map differs from the one that the exchange started with.
+   * either node's cluster map differs from the one that the exchange started with. `no-space`: a disk is too full for a record.
    */
-  readonly why: 'away' | 'refused' | 'disk' | 'malformed' | 'other-map';
+  readonly why: 'away' | 'refused' | 'disk' | 'no-space' | 'malformed' | 'other-map';
   readonly message: string;
 }
 
@@ -121,16 +121,16 @@ export class ExchangePeer {
     level: TreeLevel,
     parents: readonly number[],
   ): Promise<
-    | ({ readonly kind: 'hashes' } & Pick<TreeHashes, 'hashes' | 'syncing' | 'replaying'>)
+    | ({ readonly kind: 'hashes' } & Pick<TreeHashes, 'ready' | 'hashes' | 'syncing' | 'replaying'>)
     | { readonly kind: 'not-ready' }
     | ExchangeFailure
   > {
     const reply = await this.#ask('readTree', () => ({ ...this.#trees, level, parents: [...parents] }));
     if (reply.kind !== 'reply') return failureOf(reply);
     const { ready, hashes, syncing, replaying, log, logPosition = 0 } = reply.value;
-    if (!ready) return { kind: 'not-ready' };
+    if (!ready && hashes.length === 0) return { kind: 'not-ready' };
     if (log !== undefined) this.#place = { log, position: logPosition };
-    return { kind: 'hashes', hashes, syncing, replaying };
+    return { kind: 'hashes', ready, hashes, syncing, replaying };
   }
 
   async listLeaves(
@@ -265,6 +265,8 @@ function corruptOrFailure(outcome: ErrorReply | ExchangeFailure): Corrupt | Exch
 function failureOf(outcome: ErrorReply | ExchangeFailure): ExchangeFailure {
   if (outcome.kind === 'failed') return outcome;
   const { kind, message } = outcome.error;
+  if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED && message === 'disk-full')
+    return { kind: 'failed', why: 'no-space', message: 'its disk is almost full' };
   if (kind === ReplicaError_Kind.KIND_STORAGE_FAILED) return { kind: 'failed', why: 'disk', message };
   if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'failed', why: 'other-map', message };
   return { kind: 'failed', why: isBusy(outcome) ? 'away' : 'refused', message };

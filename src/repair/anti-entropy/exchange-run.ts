@@ -11,9 +11,10 @@ import type { Throttle } from '../../core/rate-limit/throttle.ts';
 import type { ReportedStore } from '../../core/repair/complete-history.ts';
 import { closestHashes, Exchange } from '../../core/repair/exchange.ts';
 import { ListingDifference, type ListingPage } from '../../core/repair/listing-difference.ts';
-import { leavesPerPartition, partitionsPerGroup } from '../../core/repair/merkle-tree.ts';
+import { leavesPerPartition, partitionsPerGroup, skippingUnbuilt } from '../../core/repair/merkle-tree.ts';
 import { forEachConcurrently, sleep } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
+import { NoSpaceError } from '../../storage/disk-guard.ts';
 import {
   type ExchangeFailure,
   type ExchangeLink,
@@ -45,6 +46,9 @@ export interface ExchangeRunDependencies extends Omit<KeyRepairDependencies, 'pe
   readonly passOn: (recordKey: Uint8Array) => void;
 }
 
+/** This node or the peer. */
+type Side = 'here' | 'there';
+
 export interface ExchangeRequest {
   readonly peer: NodeId;
   readonly ownerClass: OwnerClass;
@@ -60,6 +64,10 @@ export interface ExchangeRequest {
   readonly isTransfer?: boolean;
   /** If true, the exchange succeeds even if the two nodes can't repair some keys. The outcome lists the affected partitions. */
   readonly mayLeaveKeys?: boolean;
+  /** Returns true if the exchange may succeed although this node or the peer has no space for the key. */
+  readonly mayLack?: (where: Side, recordKey: Uint8Array) => boolean;
+  /** If true, the partitions that have trees are repaired while other trees are being built. The outcome is still `not-ready`. */
+  readonly allowsPartial?: boolean;
   /** True if the peer is in another region. The exchange then keeps more requests in flight. */
   readonly isRemote?: boolean;
   /** If true, the exchange is postponed while the peer is replaying a backlog of hints to this region. */
@@ -101,10 +109,10 @@ export type ExchangeOutcome =
    */
   | { readonly kind: 'looked' }
   /**
-   * The exchange was postponed. Either a node is still building its trees, or the peer is replaying hints
+   * The exchange was postponed or partial. Either a node is still building its trees, or the peer is replaying hints
    * (see `yieldsToHints`).
    */
-  | { readonly kind: 'not-ready'; readonly where: 'here' | 'there' }
+  | { readonly kind: 'not-ready'; readonly where: Side }
   | { readonly kind: 'stopped' }
   | ExchangeFailure;
 
@@ -116,6 +124,8 @@ const remoteParentsMax = 256;
 /** The number of keys per partition that are repaired concurrently. They share an fsync on each side. */
 const keysMax = 16;
 const pageKeys = 2_000;
+/** An exchange ends after this many keys were rejected for lack of space, because it would send them all again in every round. */
+const rejectedKeysMax = 256;
 /** The delay at the fault injection point `comparison-ends-late`. */
 const lateMs = 1_000;
 
@@ -157,6 +167,10 @@ class ExchangeRun {
   readonly #workers = new Set<Promise<void>>();
   /** Partitions with keys that could not be repaired. */
   readonly #left = new Set<PartitionId>();
+  /** Set if a node was still building trees, so that the exchange may have skipped partitions. */
+  #unbuilt: Side | undefined;
+  /** Set if a node had no space for a key that it needs. */
+  #noSpace: ExchangeFailure | undefined;
   /** The reason that the exchange ended early. */
   #ending: Ending | undefined;
   /** An error thrown by a worker, which means a disk failure or a bug. */
@@ -179,8 +193,9 @@ class ExchangeRun {
 
   async run(): Promise<ExchangeOutcome> {
     const { trees, env } = this.#deps;
-    const { ownerClass, dryRun, bucket, keys, mayLeaveKeys = false } = this.#request;
-    if (keys === undefined && !trees.ready(ownerClass)) return { kind: 'not-ready', where: 'here' };
+    const { ownerClass, dryRun, bucket, keys, mayLeaveKeys = false, allowsPartial = false } = this.#request;
+    if (keys === undefined && !allowsPartial && !trees.ready(ownerClass))
+      return { kind: 'not-ready', where: 'here' };
     const process = this.#peer.process;
     if (process === undefined) return { kind: 'failed', why: 'away', message: 'not connected' };
     try {
@@ -190,6 +205,8 @@ class ExchangeRun {
     }
     if (this.#thrown !== undefined) throw this.#thrown.error;
     if (this.#ending !== undefined) return this.#ending;
+    if (this.#noSpace !== undefined) return this.#noSpace;
+    if (this.#unbuilt !== undefined) return { kind: 'not-ready', where: this.#unbuilt };
     this.#counts.progress = 1;
     const isLeft = this.#counts.keysLeft > 0 && !mayLeaveKeys;
     if (dryRun || bucket !== undefined || isLeft) return { kind: 'looked' };
@@ -243,7 +260,11 @@ class ExchangeRun {
       const { level } = step;
       // The tree traversal uses indexes into the list of shared partitions, but messages use partition numbers.
       const parents = level === 3 ? step.parents.map((place) => shared[place] as number) : step.parents;
-      const earlier = isRemote ? trees.hashes(peer, ownerClass, scope, level, parents) : undefined;
+      // An incomplete tree could match the peer's by lacking the same records.
+      const earlier =
+        isRemote && trees.ready(ownerClass)
+          ? trees.hashes(peer, ownerClass, scope, level, parents)
+          : undefined;
       const theirs = await this.#peer.readTree(level, parents);
       if (theirs.kind === 'failed') return this.#end(theirs);
       if (theirs.kind === 'not-ready' || (yieldsToHints && theirs.replaying === true))
@@ -253,12 +274,12 @@ class ExchangeRun {
       if (this.#isOver) return;
       const own = trees.hashes(peer, ownerClass, scope, level, parents);
       if (own === undefined) return this.#end({ kind: 'not-ready', where: 'here' });
-      if (
-        !exchange.told(
-          earlier === undefined ? own : closestHashes(earlier, own, theirs.hashes),
-          theirs.hashes,
-        )
-      ) {
+      if (!trees.ready(ownerClass)) this.#unbuilt ??= 'here';
+      if (!theirs.ready) this.#unbuilt ??= 'there';
+      if (this.#unbuilt !== undefined && this.#request.allowsPartial !== true) return;
+      const closest = earlier === undefined ? own : closestHashes(earlier, own, theirs.hashes);
+      const skips = level === 2 && this.#unbuilt !== undefined;
+      if (!exchange.told(skips ? skippingUnbuilt(closest, theirs.hashes) : closest, theirs.hashes)) {
         const message = `expected ${own.length} bytes of hashes, got ${theirs.hashes.length}`;
         return this.#end({ kind: 'failed', why: 'malformed', message });
       }
@@ -334,6 +355,7 @@ class ExchangeRun {
       const onPulled = this.#request.isRemote === true ? this.#deps.passOn : undefined;
       repair = await repairOne({ records, peer: this.#peer, tombstones, onPulled }, recordKey);
     } catch (error) {
+      if (error instanceof NoSpaceError) return this.#rejected('here', recordKey, error.message);
       if (!(error instanceof MalformedError)) throw error;
       // The record can't be decoded or its bucket is unknown, so the replicas can't sync it.
       this.#leave(partition);
@@ -353,11 +375,20 @@ class ExchangeRun {
         return;
       }
       case 'failed':
+        if (repair.why === 'no-space') return this.#rejected('there', recordKey, repair.message);
         if (repair.why !== 'refused') return this.#end(repair);
         // The record is too large to send, or the peer isn't allowed to store it. Other records aren't affected, so continue.
         this.#leave(partition);
         return;
     }
+  }
+
+  /** Handles a key that a node has no space for. The exchange continues, because that node can still apply deletes and send data. */
+  #rejected(where: Side, recordKey: Uint8Array, message: string): void {
+    if (this.#request.mayLack?.(where, recordKey) === true) return;
+    this.#leave(undefined);
+    this.#noSpace ??= { kind: 'failed', why: 'no-space', message };
+    if (this.#counts.keysLeft >= rejectedKeysMax) this.#end(this.#noSpace);
   }
 
   /** Records a key that the two nodes can't repair on their own. */

@@ -117,6 +117,10 @@ export class HeldPartitions {
     return {
       of: (partition) => this.#byId[partition]?.trees[tree],
       hashOfAll: (partitions) => this.table(tree).hashOfAll(partitions, this.#slotOf),
+      isUnbuilt: (partition) => {
+        const held = this.#byId[partition];
+        return held !== undefined && !isComplete(held);
+      },
     };
   }
 

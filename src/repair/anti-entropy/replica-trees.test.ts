@@ -63,7 +63,9 @@ test('an empty store is ready immediately, and any other store once its records 
   const next = new TreeNode(engine);
   await next.trees.open();
   expect(next.trees.ready(2)).toBe(false);
-  expect(next.trees.hashes(peer, stableOwnerClass(3), 'held', 0, [])).toBeUndefined();
+  expect(
+    Buffer.from(next.trees.hashes(peer, stableOwnerClass(3), 'held', 2, [0]) ?? []).toString('hex'),
+  ).toContain('f'.repeat(16));
   next.trees.start();
   await expectTrue(next);
   expect(next.trees.ready(2)).toBe(true);

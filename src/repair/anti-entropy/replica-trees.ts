@@ -31,6 +31,7 @@ import {
   type HeldPartitionsDependencies,
   isComplete,
 } from './held-partitions.ts';
+import { type LeafSource, leafRecords } from './leaf-records.ts';
 import { storeQuiet } from './store-quiet.ts';
 import type { TreeProgress } from './tree-progress.ts';
 import {
@@ -45,6 +46,7 @@ export interface ReplicaTreesDependencies
   extends HeldPartitionsDependencies,
     Omit<TreeRebuildDependencies, 'treeOf'> {
   readonly env: Env;
+  readonly records: TreeRebuildDependencies['records'] & LeafSource;
   /** Hashes record keys. It may cache its last result, because the write path has usually just hashed the same key. */
   readonly keyHash64: Hash64;
   readonly store: TreeStore;
@@ -283,7 +285,7 @@ export class ReplicaTrees implements BackgroundService {
     if (corrupt.size < corruptMax && !corrupt.has(mapKeyOf(recordKey))) this.#enqueue(held.id);
   }
 
-  /** Whether the trees of this owner class are fully built and can be compared. */
+  /** Whether the trees of this owner class are fully built, so that an exchange can prove that two nodes are in sync. */
   ready(ownerClass: number): boolean {
     const tree = this.#held.buckets.ofClass(ownerClass);
     return tree !== undefined && this.#held.isReady(tree);
@@ -299,8 +301,8 @@ export class ReplicaTrees implements BackgroundService {
   }
 
   /**
-   * Returns one level of hashes over the shared partitions (see `treeHashes`), or `undefined` if the trees aren't ready or the
-   * request is invalid. The hashes include every accepted write, even if it hasn't reached the disk yet.
+   * Returns one level of hashes over the shared partitions (see `treeHashes`), or `undefined` if the request is invalid.
+   * The hashes of a built partition include every accepted write, even if it hasn't reached the disk yet.
    */
   hashes(
     peer: NodeId,
@@ -310,7 +312,7 @@ export class ReplicaTrees implements BackgroundService {
     parents: readonly number[],
   ): Uint8Array | undefined {
     const tree = this.#held.buckets.ofClass(ownerClass);
-    if (tree === undefined || !this.#held.isReady(tree)) return undefined;
+    if (tree === undefined) return undefined;
     const shared = this.sharedPartitions(peer, ownerClass, scope);
     return treeHashes(this.#held.treesOf(tree), shared, level, parents);
   }
@@ -332,9 +334,14 @@ export class ReplicaTrees implements BackgroundService {
     const wanted = new Set(leaves);
     const entries: ListedKey[] = [];
     let bytes = 0;
-    for await (const [key, read] of records.entries(partition, after.length === 0 ? undefined : after)) {
-      if (!this.#isOf(ownerClass, key) || !wanted.has(leafOf(hash64(key), this.#options.partitions)))
-        continue;
+    const includes = (key: Uint8Array): boolean =>
+      wanted.has(leafOf(hash64(key), this.#options.partitions)) && this.#isOf(ownerClass, key);
+    for await (const [key, read] of leafRecords(records, {
+      partition,
+      count: wanted.size,
+      includes,
+      after,
+    })) {
       if (read.kind === 'absent' || (read.kind === 'found' && isAged(key, read.record))) continue;
       if (entries.length >= limit || bytes >= listingBytesMax) return { entries, more: true };
       entries.push({ key, digest: read.kind === 'found' ? digest64(read.record) : new Uint8Array(0) });

@@ -22,6 +22,8 @@ test('a scan reads records that are due or overdue, and charges the throttle for
     {
       env: systemEnv(),
       index: {
+        partitions: async () => [partitionId(1)],
+        takeChanges: async () => new Map(),
         page: async () => ({ entries, last: undefined }),
         remove: async () => undefined,
         raiseCollected: async () => undefined,
@@ -39,7 +41,7 @@ test('a scan reads records that are due or overdue, and charges the throttle for
       replica: {
         readDisk: ({ recordKey }) => {
           read.push(...recordKey);
-          return { kind: 'found', record: recordKey };
+          return { kind: 'found', record: Uint8Array.of(0) };
         },
         isPending: () => false,
         remove: () => ({ kind: 'kept' }),

@@ -1,14 +1,22 @@
 /**
- * Garbage-collects tombstones. It repeatedly scans the index in small batches, yielding to other work, and removes the records that
- * tombstone-policy.ts finds deletable. A removal updates the Merkle trees atomically, and is skipped if the record has a pending
- * write.
+ * Garbage-collects tombstones. It scans the index of each partition that is due (core/repair/collection-schedule.ts) in small
+ * batches, and removes the records that tombstone-policy.ts finds deletable. A removal updates the Merkle trees atomically, and is
+ * skipped if the record has a pending write.
  */
 
 import type { ClusterLayout } from '../../config/cluster-layout.ts';
 import { MalformedError } from '../../core/binary.ts';
+import type { PartitionId } from '../../core/identity.ts';
 import { stableClassOf } from '../../core/layout/owner-class.ts';
-import { isLinearizableRecord, mayGo } from '../../core/linearizable/linearizable-record-codec.ts';
+import { expires, remainingMicros } from '../../core/linearizable/expiry.ts';
+import {
+  decodeLinearizableRecord,
+  isLinearizableRecord,
+  mayGo,
+} from '../../core/linearizable/linearizable-record-codec.ts';
 import type { Throttle } from '../../core/rate-limit/throttle.ts';
+import { CollectionSchedule } from '../../core/repair/collection-schedule.ts';
+import { deathOfEncoded } from '../../core/repair/tombstone.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import { type BackgroundService, TaskGroup } from '../../env/background-service.ts';
 import type { Env } from '../../env/env.ts';
@@ -40,10 +48,10 @@ export interface CollectionServices<Place> {
 export interface TombstoneCollectionDependencies<Place extends CheckedPlace>
   extends CollectionServices<Place> {
   readonly env: Env;
-  readonly index: Pick<TombstoneStore, 'page' | 'remove' | 'raiseCollected'>;
+  readonly index: Pick<TombstoneStore, 'partitions' | 'takeChanges' | 'page' | 'remove' | 'raiseCollected'>;
   readonly policy: Pick<TombstonePolicy, 'stateOf' | 'comparedOf' | 'isForgettable'>;
   readonly exchanges: Pick<ExchangeLog, 'advance'>;
-  readonly layout: Pick<ClusterLayout, 'self' | 'placementFor'>;
+  readonly layout: Pick<ClusterLayout, 'self' | 'version' | 'placementFor'>;
   readonly runningMs: () => number;
   readonly throttle: Throttle;
   readonly onError: (error: unknown) => void;
@@ -51,9 +59,9 @@ export interface TombstoneCollectionDependencies<Place extends CheckedPlace>
 
 export interface CollectionCounters {
   collected: number;
-  /** The number of completed index scans. */
+  /** The number of completed passes. */
   passes: number;
-  /** The size of the index at the last scan. */
+  /** The size of the index as of each partition's last scan. */
   indexed: number;
   collectable: number;
   /** How long this store has held its oldest tombstone, in milliseconds. Downtime doesn't count. */
@@ -62,8 +70,18 @@ export interface CollectionCounters {
   overdue: number;
 }
 
+/** What the last scan of a partition left in the index. */
+interface Scan<Place> {
+  readonly schedule: CollectionSchedule;
+  firstArrivedAtMs: number;
+  collectable: number;
+  overdue: number;
+  /** One of the overdue entries. Once it is confirmed, the partition is scanned again so that the alarm ends. */
+  blocked?: { readonly place: Place; readonly arrivedAtMs: number };
+}
+
 const sliceEntries = 128;
-/** The scan interval, as a fraction of the grace period. */
+/** The interval between passes, as a fraction of the grace period. */
 const passPart = 1 / 32;
 const passMsMin = 250;
 const pollMs = 500;
@@ -82,6 +100,10 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
   readonly #passMs: number;
   readonly #graceMs: number;
   readonly #tasks: TaskGroup;
+  /** The partitions that have entries. The value is `undefined` until a partition's first scan. */
+  readonly #scans = new Map<PartitionId, Scan<Place> | undefined>();
+  /** The map version of the last pass, or `undefined` before the first pass. */
+  #mapVersion: number | undefined;
   /** The number of records read since the last call to the throttle. */
   #keysRead = 0;
 
@@ -103,71 +125,140 @@ export class TombstoneCollection<Place extends CheckedPlace> implements Backgrou
     return this.#tasks.stop();
   }
 
-  /** Scans the index once. Rejects with EngineError. */
+  /** Scans the partitions that are due. The first pass scans all of them. Rejects with EngineError. */
   async pass(): Promise<void> {
-    const { index, exchanges, runningMs, env } = this.#deps;
+    const { index, exchanges, runningMs, layout } = this.#deps;
     await exchanges.advance();
-    const seen = { indexed: 0, collectable: 0, oldestMs: 0, overdue: 0 };
+    const { version } = layout;
+    if (this.#mapVersion === undefined)
+      for (const partition of await index.partitions()) this.#scans.set(partition, undefined);
+    for (const [partition, count] of await index.takeChanges()) {
+      const scan = this.#scans.get(partition);
+      if (scan === undefined) this.#scans.set(partition, undefined);
+      else scan.schedule.changed(count, runningMs());
+    }
+    for (const [partition, last] of this.#scans) {
+      if (last !== undefined && !this.#isDue(last)) continue;
+      const scan = await this.#scan(partition);
+      if (this.#tasks.signal.aborted) return;
+      if (scan.schedule.entries === 0) this.#scans.delete(partition);
+      else this.#scans.set(partition, scan);
+    }
+    this.#mapVersion = version;
+    this.#count();
+  }
+
+  #isDue({ schedule, blocked }: Scan<Place>): boolean {
+    const { runningMs, layout, policy } = this.#deps;
+    if (schedule.isDue(runningMs())) return true;
+    if (blocked === undefined) return false;
+    // A new map may have removed the replica that the entry was waiting for.
+    if (layout.version !== this.#mapVersion) return true;
+    return blocked.arrivedAtMs < (policy.comparedOf(blocked.place).confirmedBeforeMs ?? 0);
+  }
+
+  #count(): void {
+    const nowMs = this.#deps.runningMs();
+    const counters = Object.assign(this.counters, { indexed: 0, collectable: 0, oldestMs: 0, overdue: 0 });
+    counters.passes++;
+    for (const scan of this.#scans.values()) {
+      if (scan === undefined) continue;
+      counters.indexed += scan.schedule.entries;
+      counters.collectable += scan.collectable;
+      counters.overdue += scan.overdue;
+      counters.oldestMs = Math.max(counters.oldestMs, nowMs - scan.firstArrivedAtMs);
+    }
+  }
+
+  async #scan(partition: PartitionId): Promise<Scan<Place>> {
+    const { index, runningMs, env, throttle } = this.#deps;
+    const nowMs = runningMs();
+    const schedule = new CollectionSchedule(nowMs, this.#graceMs);
+    const scan: Scan<Place> = { schedule, firstArrivedAtMs: nowMs, collectable: 0, overdue: 0 };
     let after: Uint8Array | undefined;
     do {
-      const { entries, last } = await index.page(after, sliceEntries);
+      const { entries, last } = await index.page(after, sliceEntries, partition);
       for (const entry of entries) {
-        if (this.#tasks.signal.aborted) return;
-        seen.indexed++;
-        seen.oldestMs = Math.max(seen.oldestMs, runningMs() - (entry.arrivedAtMs ?? runningMs()));
-        await this.#poll(entry, seen);
+        if (this.#tasks.signal.aborted) return scan;
+        // A corrupt entry has no arrival time, so it is always due.
+        const { arrivedAtMs = 0 } = entry;
+        const dueMs = await this.#poll(entry, scan);
+        if (dueMs === 'removed') continue;
+        schedule.keep(arrivedAtMs, Math.max(nowMs, dueMs));
+        scan.firstArrivedAtMs = Math.min(scan.firstArrivedAtMs, entry.arrivedAtMs ?? nowMs);
       }
       after = last;
-      // Throttle reads too, because every scan rereads records that have a long TTL or can't be collected.
-      if (this.#keysRead > 0) await this.#deps.throttle.take(this.#keysRead, 0);
+      if (this.#keysRead > 0) await throttle.take(this.#keysRead, 0);
       this.#keysRead = 0;
       await yieldToEventLoop(env.timers);
     } while (after !== undefined && !this.#tasks.signal.aborted);
-    Object.assign(this.counters, seen);
-    this.counters.passes++;
+    return scan;
   }
 
-  async #poll(entry: IndexedTombstone, seen: { collectable: number; overdue: number }): Promise<void> {
-    const { replica, policy, index, throttle, collectLinearizable } = this.#deps;
+  /** Collects the entry's record if possible. Otherwise, returns the earliest time to try again, which may be in the past. */
+  async #poll(entry: IndexedTombstone, scan: Scan<Place>): Promise<number | 'removed'> {
+    const { replica, policy, throttle } = this.#deps;
+    const { arrivedAtMs = 0 } = entry;
+    const agedMs = arrivedAtMs + this.#graceMs;
     const place = this.#ownedPlace(entry.recordKey);
     // Most entries are too recent to be collected, so skip reading their records.
-    if (place === undefined || !this.#mayBeDue(entry, place)) return;
+    if (place === undefined || !this.#mayBeDue(entry, place)) return agedMs;
     this.#keysRead++;
     const read = replica.readDisk(place);
-    if (read.kind === 'damaged') return;
-    if (read.kind === 'found' && isLinearizableRecord(read.record)) {
-      if (mayGo(read.record)) await collectLinearizable(place, policy.isForgettable(place, read.record));
-      else if (!replica.isPending(place.recordKey)) await index.remove(place.partition, place.recordKey);
-      return;
-    }
-    const state = read.kind === 'absent' ? ({ kind: 'alive' } as const) : policy.stateOf(place, read.record);
+    if (read.kind === 'damaged') return agedMs;
+    if (read.kind === 'absent') return await this.#unindex(place);
+    if (isLinearizableRecord(read.record))
+      return await this.#pollLinearizable(place, read.record, arrivedAtMs);
+    const state = policy.stateOf(place, read.record);
     switch (state.kind) {
       case 'alive':
-        // The record was overwritten or removed. If a write is pending, the index entry may belong to that write, so keep it.
-        if (!replica.isPending(place.recordKey)) await index.remove(place.partition, place.recordKey);
-        return;
+        return await this.#unindex(place);
       case 'waiting':
-        if (state.overdue) seen.overdue++;
-        return;
+        if (state.overdue) {
+          scan.overdue++;
+          scan.blocked ??= { place, arrivedAtMs };
+        }
+        return agedMs + (deathOfEncoded(read.record)?.ttlMicros ?? 0) / 1_000;
       case 'collectable':
-        seen.collectable++;
-        return;
+        scan.collectable++;
+        return agedMs;
       case 'deletable':
-        await throttle.take(1, read.kind === 'found' ? read.record.length : 0);
-        await this.#delete(place);
+        await throttle.take(1, read.record.length);
+        return (await this.#delete(place)) ? 'removed' : agedMs;
     }
+  }
+
+  async #pollLinearizable(place: Place, bytes: Uint8Array, arrivedAtMs: number): Promise<number | 'removed'> {
+    const { env, policy, runningMs, collectLinearizable } = this.#deps;
+    if (!mayGo(bytes)) return await this.#unindex(place);
+    const record = decodeLinearizableRecord(bytes);
+    const nowMs = runningMs();
+    const leftMicros = expires(record)
+      ? remainingMicros(record, env.clock.wallMicros(), nowMs - arrivedAtMs)
+      : 0;
+    if (leftMicros <= 0) await collectLinearizable(place, policy.isForgettable(place, bytes));
+    return nowMs + leftMicros / 1_000;
+  }
+
+  /** Removes the entry of a record that was overwritten or removed. If a write is pending, the entry may belong to that write. */
+  async #unindex({ partition, recordKey }: Place): Promise<number | 'removed'> {
+    if (this.#deps.replica.isPending(recordKey)) return 0;
+    await this.#deps.index.remove(partition, recordKey);
+    return 'removed';
   }
 
   /** Removes a tombstone. There is no await between the final check and the removal, so the record can't change in between. */
-  async #delete(place: Place): Promise<void> {
+  async #delete(place: Place): Promise<boolean> {
     const { replica, index } = this.#deps;
     const collected = this.#collectedBy(place);
-    if (collected === undefined || this.#tasks.signal.aborted) return;
+    if (collected === undefined || this.#tasks.signal.aborted) return false;
     // Persist the collection watermark first. Even after a crash, this node must reject hints that could undo the deletion.
     await index.raiseCollected(place.partition, collected);
     const now = this.#collectedBy(place);
-    if (now === undefined || now.mark > collected.mark || now.diedMicros > collected.diedMicros) return;
-    if (replica.remove(place, () => true).kind === 'removed') this.counters.collected++;
+    if (now === undefined || now.mark > collected.mark || now.diedMicros > collected.diedMicros) return false;
+    if (replica.remove(place, () => true).kind !== 'removed') return false;
+    this.counters.collected++;
+    return true;
   }
 
   #collectedBy(place: Place): Collected | undefined {

@@ -57,6 +57,7 @@ const unknown = Number.MAX_SAFE_INTEGER;
 export class TombstoneStore {
   readonly #deps: Required<StoreDependencies>;
   readonly #collected: Map<PartitionId, Collected>;
+  #changes = new Map<PartitionId, number>();
 
   /** Use `openTombstoneStore`. */
   constructor(deps: Required<StoreDependencies>, collected: Map<PartitionId, Collected>) {
@@ -66,6 +67,7 @@ export class TombstoneStore {
 
   /** Queues an entry, which is stored before any write that is queued later. Rejects with EngineError. */
   put({ partition, recordKey, arrivedAtMs, digest }: TombstoneEntry): Promise<void> {
+    this.#changed(partition);
     const key = keyOf(indexPrefix, partition, recordKey);
     const payload = new Uint8Array(payloadLength);
     payload.set(number64(arrivedAtMs));
@@ -75,8 +77,32 @@ export class TombstoneStore {
   }
 
   remove(partition: PartitionId, recordKey: Uint8Array): Promise<void> {
+    this.#changed(partition);
     const key = keyOf(indexPrefix, partition, recordKey);
     return this.#deps.commit.write({ kind: 'delete', key }, { sync: false });
+  }
+
+  /** Returns the number of puts and removals in each partition since the last call, once `page` sees them. Rejects with EngineError. */
+  async takeChanges(): Promise<ReadonlyMap<PartitionId, number>> {
+    const changes = this.#changes;
+    this.#changes = new Map();
+    if (changes.size > 0) await this.#deps.commit.written();
+    return changes;
+  }
+
+  #changed(partition: PartitionId): void {
+    this.#changes.set(partition, (this.#changes.get(partition) ?? 0) + 1);
+  }
+
+  /** Returns the partitions that have entries, with one seek for each. Rejects with EngineError. */
+  async partitions(): Promise<readonly PartitionId[]> {
+    const partitions: PartitionId[] = [];
+    for (let after: Uint8Array | undefined; ; ) {
+      const [first] = (await this.page(after, 1)).entries;
+      if (first === undefined || first.partition === partitions.at(-1)) return partitions;
+      partitions.push(first.partition);
+      after = endOf(first.partition);
+    }
   }
 
   /**
@@ -103,16 +129,21 @@ export class TombstoneStore {
 
   /**
    * Returns up to `limit` entries after `after`, or from the start if it is `undefined`. `last` is the cursor for the next page, or
-   * `undefined` at the end. Rejects with EngineError.
+   * `undefined` at the end. If `partition` is given, only its entries are returned. Rejects with EngineError.
    */
   async page(
     after: Uint8Array | undefined,
     limit: number,
+    partition?: PartitionId,
   ): Promise<{ readonly entries: readonly IndexedTombstone[]; readonly last: Uint8Array | undefined }> {
-    const from = after === undefined ? Uint8Array.of(indexPrefix) : Uint8Array.of(...after, 0);
+    const [start, to] =
+      partition === undefined
+        ? [Uint8Array.of(indexPrefix), Uint8Array.of(indexPrefix + 1)]
+        : [keyOf(indexPrefix, partition, new Uint8Array()), endOf(partition)];
+    const from = after === undefined ? start : Uint8Array.of(...after, 0);
     const entries: IndexedTombstone[] = [];
     let last: Uint8Array | undefined;
-    const range = { from, to: Uint8Array.of(indexPrefix + 1), limit };
+    const range = { from, to, limit };
     for await (const [key, value] of this.#deps.engine.entries(range)) {
       last = key;
       if (key.length <= headerLength) continue;
@@ -173,6 +204,11 @@ function keyOf(prefix: number, partition: PartitionId, recordKey: Uint8Array): U
   key[2] = partition & 0xff;
   key.set(recordKey, headerLength);
   return key;
+}
+
+/** Returns a key that follows all of a partition's entries, because record keys start with an ASCII bucket name. */
+function endOf(partition: PartitionId): Uint8Array {
+  return keyOf(indexPrefix, partition, Uint8Array.of(0xff));
 }
 
 function partitionOfKey(key: Uint8Array): PartitionId {

@@ -9,6 +9,19 @@ const liveness = 'src/membership/liveness/liveness.ts';
 
 export const brokenRepair: readonly BrokenVersion[] = [
   {
+    name: 'partial-exchange-counts',
+    caughtBy: 'src/repair/anti-entropy/partial-exchange.test.ts',
+    bug: 'an exchange that skipped partitions without trees counts as proof that the replicas are in sync',
+    repeats: 'repairs that report success for ranges that they skipped',
+    patches: [
+      {
+        file: 'src/repair/anti-entropy/exchange-run.ts',
+        was: "if (this.#unbuilt !== undefined) return { kind: 'not-ready', where: this.#unbuilt };",
+        becomes: '',
+      },
+    ],
+  },
+  {
     name: 'tree-hash-unstable',
     bug: 'the hash of a record depends on when it was written, so the trees of identical replicas never match',
     repeats: 'Riak before 2.2: object hash version 0, which depended on the order of siblings',

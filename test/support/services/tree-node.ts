@@ -187,7 +187,7 @@ export class TreeNode {
       for (const peer of peers) {
         const shared = this.trees.sharedPartitions(peer, stableOwnerClass(replication), 'held');
         const bytes = this.trees.hashes(peer, stableOwnerClass(replication), 'held', 3, shared);
-        if (bytes === undefined) throw new Error('the trees are not ready');
+        if (bytes === undefined || !this.trees.ready(replication)) throw new Error('the trees are not ready');
         shared.forEach((partition, at) => {
           const size = leavesPerPartition * 8;
           const leaves = bytes.subarray(at * size, (at + 1) * size);
