@@ -79,6 +79,14 @@ export interface StorageEngine {
    */
   removeRange?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
   /**
+   * Returns the disk space of a range's deleted and overwritten entries to the file system. This rewrites the range's live entries,
+   * so it temporarily needs space for them. The range may be written concurrently. Rejects with EngineError. An engine omits this
+   * method if it reuses the space instead.
+   */
+  reclaim?(range: Pick<KeyRange, 'from' | 'to'>): Promise<void>;
+  /** Returns the free space inside the engine's files. This method is absent if the engine doesn't reuse space. */
+  reusableBytes?(): number;
+  /**
    * Iterates over a snapshot taken at the first `next()`, by default in ascending byte order. The caller owns the bytes. If an entry
    * can't be read, this rejects with EngineError before it yields any later entry, so the caller may stop at any point.
    */

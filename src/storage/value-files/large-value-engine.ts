@@ -166,6 +166,12 @@ class LargeValueEngine implements StorageEngine {
     });
   }
 
+  async reclaim(range: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    this.#state.check();
+    this.#collection.timePassed();
+    await this.#lsm.reclaim?.(range);
+  }
+
   async *entries(range: KeyRange): AsyncIterable<Entry> {
     const end = this.#beginWalk();
     try {

@@ -42,7 +42,7 @@ const entriesPerPage = 256;
 const entriesPerSeek = 16;
 const noValue = new Uint8Array(0);
 
-/** The limit on concurrent range removals. Each occupies one of libuv's threads (four by default), which writes also need. */
+/** The limit on concurrent removals and compactions. Each occupies one of libuv's threads (four by default), which writes also need. */
 const removalsMax = 2;
 
 /**
@@ -194,6 +194,19 @@ class LsmEngine implements StorageEngine {
     } catch (cause) {
       throw this.#state.fail(cause, 'writing to');
     }
+  }
+
+  reclaim({ from, to }: Pick<KeyRange, 'from' | 'to'>): Promise<void> {
+    return this.#removals.run(async () => {
+      this.#state.check();
+      try {
+        await this.#level.compactRange(from, to);
+        // LevelDB doesn't report a failed compaction, but it rejects the next write.
+        await this.#syncLog();
+      } catch (cause) {
+        throw this.#state.fail(cause, 'compacting');
+      }
+    });
   }
 
   async *entries(range: KeyRange): AsyncIterable<Entry> {
