@@ -90,7 +90,8 @@ test('updates that arrive while the disk is busy share one write, and each retur
   expect(cluster.disk.length).toBe(3);
   cluster.disk[2]?.resolve();
   expect(countOf(await cluster.end(last))).toBe(22n);
-  expect(cluster.env.timersPending).toBeLessThanOrEqual(2);
+  // The updates share three timers: two for deadlines, and one for checking the disk.
+  expect(cluster.env.timersPending).toBeLessThanOrEqual(3);
 });
 
 test('a full batch starts without waiting for the disk', () => {

@@ -17,12 +17,8 @@ import { nameOf } from '../env/key-name.ts';
 import { sharesWork } from '../observe/tracing/span.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatingReplica } from './replica-client.ts';
-import {
-  type MisplacedWrite,
-  ReplicatedWrite,
-  type ReplicatedWriteDependencies,
-  type WritePlan,
-} from './replicated-write.ts';
+import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';
+import type { MisplacedWrite, WritePlan } from './write-plan.ts';
 
 export type UpdateOperation = WriteOperation & { readonly intent: UpdateIntent };
 type Response = WriteResult | MisplacedWrite;
@@ -87,7 +83,8 @@ export class CombinedUpdates {
   /** Must be called on a replica of the key. Rejects with OperationError. */
   write(operation: UpdateOperation, plan: WritePlan): Promise<Response> {
     const key = this.#keys.get(nameOf(operation.recordKey));
-    if (key === undefined || !canJoin(operation.intent)) return this.#begin(operation, plan);
+    if (key === undefined || !canJoin(operation.intent) || this.#parts.bypass.isBehind)
+      return this.#begin(operation, plan);
     const update: WaitingUpdate = { operation, plan, response: Promise.withResolvers(), made: undefined };
     key.waiting.push(update);
     this.#deadlines.add(update, operation.deadlineMs);
@@ -130,7 +127,9 @@ export class CombinedUpdates {
     } finally {
       // Advance the queue here. If the update failed before it was applied, there is no disk write to trigger the next batch.
       const key = this.#keys.get(name);
-      if (key !== undefined) this.#goOn(key);
+      // A slow disk triggers it too late.
+      if (key !== undefined && key.waiting.length > 0 && parts.bypass.isBehind) this.#beginNext(key);
+      else if (key !== undefined) this.#goOn(key);
     }
   }
 
@@ -156,7 +155,7 @@ export class CombinedUpdates {
     const taken: WaitingUpdate[] = [];
     const left: WaitingUpdate[] = [];
     for (const update of key.waiting) {
-      const isInTime = update.operation.deadlineMs > nowMs;
+      const isInTime = update.operation.deadlineMs > nowMs && update.operation.gate?.obstacle() === undefined;
       const isTaken = isInTime && taken.length + 1 < batchSizeMax && areAlike(first, update.operation);
       (isTaken ? taken : left).push(update);
     }

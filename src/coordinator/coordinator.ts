@@ -14,6 +14,7 @@ import { stableClassOf } from '../core/layout/owner-class.ts';
 import { SharedWait } from '../core/shared-wait.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import { CombinedUpdates, isUpdate } from './combined-updates.ts';
+import { DiskBypass, type DiskBypassDependencies } from './disk-bypass.ts';
 import { forwardWrite, notForwarded } from './forwarded-write.ts';
 import { type HintedWrites, HintsOnlyWrite } from './hinted-write.ts';
 import { inspectKey } from './inspection.ts';
@@ -36,18 +37,15 @@ import {
   PreferenceLists,
   type PreferenceListsDependencies,
 } from './replica-client.ts';
-import {
-  type MisplacedWrite,
-  ReplicatedWrite,
-  type ReplicatedWriteDependencies,
-  type WritePlan,
-} from './replicated-write.ts';
+import { ReplicatedWrite, type ReplicatedWriteDependencies } from './replicated-write.ts';
 import { SharedReads } from './shared-reads.ts';
 import { tracedClients } from './traced-clients.ts';
 import { tracedHints, tracedMetrics, tracedReplica } from './traced-parts.ts';
+import type { MisplacedWrite, WritePlan } from './write-plan.ts';
 
 export interface CoordinatorDependencies
   extends Omit<ReadRepairDependencies, 'lists'>,
+    Pick<DiskBypassDependencies, 'disk' | 'onBypass'>,
     Omit<PreferenceListsDependencies, 'env'> {
   readonly replica: CoordinatingReplica;
   readonly hints: HintedWrites;
@@ -57,6 +55,8 @@ export interface CoordinatorDependencies
 type Parts = CoordinatorDependencies & ReplicatedWriteDependencies;
 
 const none: readonly NodeId[] = [];
+/** The retry delay that is suggested to the client while the disk's queue is full. */
+const backlogRetryMs = 100;
 
 export class Coordinator implements Coordination {
   readonly #reads: ReadCoordinator;
@@ -71,7 +71,9 @@ export class Coordinator implements Coordination {
     const replan = (operation: WriteOperation): WritePlan => this.#plan(operation, 'begun');
     const storing = new SharedWait<ReplicatedWrite>((write, error) => write.diskResponded(error));
     const deadlines = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.onDeadline());
-    this.#deps = { ...dependencies, lists, repairs, replan, storing, deadlines };
+    const diskChecks = new Deadlines<ReplicatedWrite>(dependencies.env, (write) => write.checkDisk());
+    const bypass = new DiskBypass({ ...dependencies, lists });
+    this.#deps = { ...dependencies, lists, repairs, replan, storing, deadlines, diskChecks, bypass };
     this.#options = options;
     this.#reads = new ReadCoordinator(this.#deps, options);
     this.#sharedReads = new SharedReads({
@@ -115,6 +117,7 @@ export class Coordinator implements Coordination {
    */
   async write(operation: WriteOperation): Promise<WriteResult> {
     const result = await this.#write(operation);
+    if (result.kind === 'stalled') return await this.write(operation);
     if (result.kind !== 'misplaced') return result;
     if (await this.#deps.lists.waitForNewerMap(result.placed, operation.deadlineMs))
       return await this.write(operation);
@@ -126,6 +129,32 @@ export class Coordinator implements Coordination {
     const plan = this.#plan(operation, 'new');
     if (!coordinatorsOf(plan.placed, operation.strength).includes(this.#deps.self))
       return this.#passOn(operation, plan);
+    // A write is handed off only once, so that two slow nodes can't pass it back and forth.
+    const faster =
+      operation.forwardedUnder === undefined
+        ? this.#deps.bypass.fasterReplicas(plan.placed, operation.strength)
+        : none;
+    return faster.length > 0 ? this.#handOff(operation, plan, faster) : this.#writeHere(operation, plan);
+  }
+
+  /** Lets a replica with a faster disk coordinate the write. If none accepts it, this node coordinates it after all. */
+  async #handOff(
+    operation: WriteOperation,
+    plan: WritePlan,
+    faster: readonly NodeId[],
+  ): Promise<WriteResult | MisplacedWrite> {
+    const target = { demand: demandOf(plan.groups), placed: plan.placed };
+    const result = await forwardWrite(operation, faster, target, this.#partsFor(operation));
+    if (result.kind !== 'forwarded') return await this.#writeHere(operation, plan);
+    this.#deps.bypass.used();
+    return result;
+  }
+
+  #writeHere(operation: WriteOperation, plan: WritePlan): Promise<WriteResult | MisplacedWrite> {
+    if (this.#deps.disk.isBacklogged) {
+      const problem = "this node's disk is too far behind to accept more writes";
+      throw new OperationError({ kind: 'overloaded', retryAfterMs: backlogRetryMs, problem });
+    }
     return isUpdate(operation)
       ? this.#updates.write(operation, plan)
       : new ReplicatedWrite(this.#partsFor(operation), operation, plan).run();

@@ -1,4 +1,4 @@
-/** Forwards a write from a node that is not a replica of the key. At most one replica processes it and creates the version. */
+/** Forwards a write from a node that is not a replica of the key or has a slow disk. At most one replica processes it and creates the version. */
 
 import type { Demand } from '../core/coordinator/consistency-level.ts';
 import {
@@ -25,10 +25,10 @@ const overloadedMs = 100;
 
 /** Tries the nodes in `alive` in order, moving on only if a node definitely did not process the write. */
 export async function forwardWrite(
-  { encodeForwarded, forwardedUnder, deadlineMs, strength }: WriteOperation,
+  { encodeForwarded, forwardedUnder, deadlineMs, strength, gate, intent }: WriteOperation,
   alive: readonly NodeId[],
   { demand, placed: { layoutVersion } }: { readonly demand: Demand; readonly placed: Placed },
-  { clientOf, env }: Pick<CoordinatorParts, 'clientOf' | 'env'>,
+  { clientOf, env, slow }: Pick<CoordinatorParts, 'clientOf' | 'env' | 'slow'>,
 ): Promise<
   | Extract<WriteResult, { readonly kind: 'forwarded' }>
   /** No node processed the write. */
@@ -44,11 +44,18 @@ export async function forwardWrite(
   for (const node of alive) {
     const leftMs = deadlineMs - env.clock.monotonicMs();
     if (leftMs <= 0) throw new OperationError({ kind: 'expired', outcome: 'not-applied' });
+    const obstacle = gate?.obstacle();
+    if (obstacle !== undefined) throw new OperationError(obstacle);
     // Use slightly less than the remaining time, so that the response arrives before this node's deadline.
     const timeoutMs = Math.max(1, leftMs * 0.95);
-    const response = await new Promise<ForwardResponse>((resolve) =>
-      clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion, strength.region),
-    );
+    const { promise, resolve } = Promise.withResolvers<ForwardResponse>();
+    clientOf(node).forward(bytes, timeoutMs, resolve, layoutVersion, strength.region);
+    const stopWatching = slow.watch(node, () => {
+      // Let the client resend the write. An update must wait, because it would count twice if only the stalled node has it.
+      if (!('changes' in intent) && gate?.abandon() === true) resolve({ kind: 'failed', reason: 'lost' });
+    });
+    const response = await promise;
+    stopWatching();
     if (response.kind === 'result') return { kind: 'forwarded', result: response.bytes };
     failures.push({ node, reason: response.reason });
     if (!didNothing.has(response.reason)) {

@@ -14,7 +14,7 @@ import type { Bucket } from '../core/layout/bucket.ts';
 import type { Timer } from '../env/env.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { CoordinatorParts, Placed } from './replica-client.ts';
-import type { LeftHints } from './replicated-write.ts';
+import type { LeftHints } from './write-plan.ts';
 
 export interface HintedWrites extends LeftHints {
   /** Creates the version on this node and stores it as durable hints. */
@@ -95,6 +95,11 @@ export class HintsOnlyWrite {
     if (this.#deps.env.clock.monotonicMs() >= this.#operation.deadlineMs) {
       this.#timer.cancel();
       this.#onDeadline();
+      return false;
+    }
+    const obstacle = this.#operation.gate?.obstacle();
+    if (obstacle !== undefined) {
+      this.#response.reject(new OperationError(obstacle));
       return false;
     }
     this.#state = 'storing';

@@ -5,6 +5,7 @@ import { countIn, lackingGroup, type ResponseGroup } from '../core/coordinator/c
 import { type ReplicaFailure, type Shortfall, shortfallOf } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { decodeShownRecord } from '../core/linearizable/shown-record.ts';
+import type { Slowness } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { ReplicaView, WriteOutcomeResult } from './operation.ts';
 import type { FindResponse, ReplicaClient, ReplicaReadResponse } from './replica-client.ts';
@@ -69,35 +70,40 @@ export type FoundWrite =
 /**
  * Looks up a write by request ID, and resolves as soon as any replica has it. The result is `not-seen` only if two conditions hold.
  * First, every replica has responded or failed, because the write may have reached only one of them. Second, enough replicas have
- * responded to meet the consistency level.
+ * responded to meet the consistency level. With `slow`, the lookup doesn't wait for a stalled replica that the level doesn't need.
  */
-export function findWrite(
+export async function findWrite(
   clients: readonly ReplicaClient[],
   { recordKey, placedBy }: AskedKey,
   requestId: Uint8Array,
   groups: readonly ResponseGroup[],
   timeoutMs: number,
+  slow?: Slowness,
 ): Promise<FoundWrite> {
-  return new Promise((resolve) => {
-    const failures: ReplicaFailure[] = [];
-    const unseen = new Set<NodeId>();
-    for (const client of clients) {
-      const found = (response: FindResponse): void => {
-        if (response.kind === 'found') resolve({ kind: 'applied', dot: response.dot });
-        else if (response.kind === 'unseen') unseen.add(client.node);
-        else failures.push({ node: client.node, reason: response.reason });
-        if (unseen.size + failures.length < clients.length) return;
-        const hasResponded = (node: NodeId): boolean => unseen.has(node);
-        const lacking = lackingGroup(groups, hasResponded);
-        if (lacking === undefined) resolve({ kind: 'not-seen' });
-        else
-          resolve({
-            kind: 'unmet',
-            shortfall: shortfallOf(lacking, countIn(lacking, hasResponded)),
-            failures,
-          });
-      };
-      client.find(recordKey, requestId, timeoutMs, found, placedBy);
-    }
-  });
+  const { promise, resolve } = Promise.withResolvers<FoundWrite>();
+  const failures: ReplicaFailure[] = [];
+  const unseen = new Set<NodeId>();
+  const awaited = new Set(clients.map(({ node }) => node));
+  const hasResponded = (node: NodeId): boolean => unseen.has(node);
+  const decide = (): void => {
+    if (![...awaited].every((node) => slow?.isStalled(node))) return;
+    const lacking = lackingGroup(groups, hasResponded);
+    if (lacking === undefined) resolve({ kind: 'not-seen' });
+    else if (awaited.size === 0)
+      resolve({ kind: 'unmet', shortfall: shortfallOf(lacking, countIn(lacking, hasResponded)), failures });
+  };
+  for (const client of clients) {
+    const found = (response: FindResponse): void => {
+      awaited.delete(client.node);
+      if (response.kind === 'found') resolve({ kind: 'applied', dot: response.dot });
+      else if (response.kind === 'unseen') unseen.add(client.node);
+      else failures.push({ node: client.node, reason: response.reason });
+      decide();
+    };
+    client.find(recordKey, requestId, timeoutMs, found, placedBy);
+  }
+  const watches = [...awaited].map((node) => slow?.watch(node, decide));
+  const result = await promise;
+  for (const stopWatching of watches) stopWatching?.();
+  return result;
 }

@@ -6,6 +6,7 @@ import type { VersionedRecord } from '../core/causality/record.ts';
 import { absentDigest, type Digest } from '../core/coordinator/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import { WrongLayoutError } from '../core/layout/wrong-layout.ts';
+import type { DiskLoad } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
 import { EngineError } from '../storage/engine.ts';
 import type {
@@ -57,6 +58,7 @@ export interface LocalReplicaDependencies {
   readonly records: LocalRecords;
   readonly layout: Pick<PlacingLayout, 'serving'>;
   readonly timers: Timers;
+  readonly disk: Pick<DiskLoad, 'isBacklogged'>;
   /** Returns true if the store started empty and isn't allowed to serve reads of the key yet. */
   readonly isSyncing: (recordKey: Uint8Array) => boolean;
   /** Called for errors that indicate a bug. The coordinator sees only a failed call. */
@@ -113,6 +115,10 @@ export class LocalReplica implements ReplicaClient {
     const { records, layout, onUnexpected } = this.#deps;
     if (placedBy !== layout.serving) {
       done(wrongLayout);
+      return;
+    }
+    if (this.#deps.disk.isBacklogged) {
+      done({ kind: 'failed', reason: 'overloaded' });
       return;
     }
     const response = this.#inTime(timeoutMs, done);

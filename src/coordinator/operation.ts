@@ -4,6 +4,7 @@ import type { Dot } from '../core/causality/clocks.ts';
 import type { ClientIntent } from '../core/causality/coordinated-update.ts';
 import type { CausalContext, VersionedRecord } from '../core/causality/record.ts';
 import type { ConsistencyLevel, Strength } from '../core/coordinator/consistency-level.ts';
+import type { StartGate } from '../core/coordinator/failure.ts';
 import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket, Durability, Handoff } from '../core/layout/bucket.ts';
@@ -48,6 +49,8 @@ export interface WriteOperation {
   readonly durability: Durability;
   readonly handoff: Handoff;
   readonly deadlineMs: number;
+  /** Undefined for a write that no client can abandon. */
+  readonly gate?: StartGate | undefined;
   /** Encodes the write as `kindred.v1.Operation`, for forwarding to a replica. */
   readonly encodeForwarded: () => Uint8Array;
   /**

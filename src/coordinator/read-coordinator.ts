@@ -16,6 +16,7 @@ import { OperationError, requireLevel, tooFewUp, unmetLevel } from '../core/coor
 import type { ReadCore } from '../core/coordinator/read-core.ts';
 import type { NodeId } from '../core/identity.ts';
 import { Deadlines } from '../env/deadlines.ts';
+import type { DiskBypass } from './disk-bypass.ts';
 import { findWrite } from './inspection.ts';
 import type { ReadOperation, ReadResult, WriteOutcomeResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
@@ -31,6 +32,7 @@ import {
 
 export interface ReadCoordinatorDependencies extends CoordinatorParts {
   readonly repairs: Pick<ReadRepair, 'later'>;
+  readonly bypass: Pick<DiskBypass, 'isBehind'>;
 }
 
 export interface ReadCoordinatorOptions {
@@ -43,6 +45,8 @@ export interface ReadCoordinatorOptions {
 
 /** The timeout for the local replica, which responds synchronously. */
 const localMs = 1;
+/** The hedging delay while the replicas' usual latency is unknown. Other regions need longer. */
+const firstHedgeMs = { local: 100, regions: 500 };
 
 export class ReadCoordinator {
   readonly #deps: ReadCoordinatorDependencies;
@@ -63,7 +67,9 @@ export class ReadCoordinator {
     const placed = lists.place(bucket.name, recordKey);
     const { homes: replicas, layoutVersion } = placed;
     const wanted = attemptOf(strength, placed);
-    if (mostResponses(wanted.groups) === 1) {
+    const needsOne = mostResponses(wanted.groups) === 1;
+    const isBehind = needsOne && this.#deps.bypass.isBehind && replicas.includes(self);
+    if (needsOne && !isBehind) {
       const here = this.#readHere(operation, placed, wanted);
       if (here !== undefined) return here;
     }
@@ -72,6 +78,15 @@ export class ReadCoordinator {
     const candidates = env.rarePath('read-farthest-first') ? nearest.toReversed() : nearest;
     const levels: Strength[] = [strength];
     const attempts = [wanted];
+    if (isBehind) {
+      // This node has acknowledged writes that aren't on its disk. Prefer a quorum, so that its clients still read their own writes.
+      const level = placed.regionOf === undefined ? 'quorum' : 'local-quorum';
+      levels.unshift(strength);
+      attempts.unshift({
+        ...attemptOf(inRegion({ kind: 'level', level }, strength.region), placed),
+        blockingRepair: false,
+      });
+    }
     for (const level of operation.fallback) {
       const weaker = inRegion({ kind: 'level', level }, strength.region);
       levels.push(weaker);
@@ -164,7 +179,14 @@ export class ReadCoordinator {
     if (lacking !== undefined) throw lacking;
     const timeoutMs = Math.max(1, deadlineMs - env.clock.monotonicMs());
     const key = { recordKey, placedBy: layoutVersion };
-    const found = await findWrite(candidates.map(clientOf), key, requestId, groups, timeoutMs);
+    const found = await findWrite(
+      candidates.map(clientOf),
+      key,
+      requestId,
+      groups,
+      timeoutMs,
+      this.#deps.slow,
+    );
     if (found.kind === 'unmet') {
       const { shortfall, failures } = found;
       const isMisplaced = failures.some((failure) => failure.reason === 'wrong-layout');
@@ -209,7 +231,10 @@ export class ReadCoordinator {
     // This fault injection is safe because extra responses can only add information.
     if (this.#deps.env.rarePath('hedge-at-once')) return 0;
     const usual = this.#deps.lists.usualMs(asked ?? candidates.slice(0, required));
-    return usual === undefined ? undefined : Math.max(hedgeMsMin, usual * hedgeFactor);
+    return Math.max(
+      hedgeMsMin,
+      usual === undefined ? firstHedgeMs[hasRegions ? 'regions' : 'local'] : usual * hedgeFactor,
+    );
   }
 }
 

@@ -29,7 +29,7 @@ import type { ReadOperation, ReadResult } from './operation.ts';
 import type { ReadRepair } from './read-repair.ts';
 import type { RelaySender } from './relay-sender.ts';
 import { type CoordinatorParts, hintable, type MergeResponse, type Placed } from './replica-client.ts';
-import type { LeftHints } from './replicated-write.ts';
+import type { LeftHints } from './write-plan.ts';
 
 export interface ImportOperation {
   readonly bucket: Bucket;

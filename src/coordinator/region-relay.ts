@@ -20,7 +20,7 @@ import { type CallOf, type ReplyBody, replicaError } from '../peer-link/peer-cal
 import type { CallContext, PeerCallHandlers, PeerResponse } from '../peer-link/served-calls.ts';
 import { type PeerLinks, peerReplicaOn } from './peer-replica.ts';
 import { hintable, type MergeResponse } from './replica-client.ts';
-import type { LeftHints } from './replicated-write.ts';
+import type { LeftHints } from './write-plan.ts';
 
 type RelayCalls = Required<Pick<PeerCallHandlers, 'merge' | 'relay'>>;
 type QueuedMerge = Queued<{ readonly kind: 'merged' | 'damaged' }>;

@@ -20,6 +20,7 @@ import type { OwnerClass } from '../core/layout/owner-class.ts';
 import type { Placement } from '../core/layout/placement.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
 import type { HintOutcome } from '../core/repair/hint.ts';
+import type { Slowness } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
@@ -198,6 +199,7 @@ export interface CoordinatorParts {
   readonly env: Env;
   readonly clientOf: (node: NodeId) => ReplicaClient;
   readonly lists: PreferenceLists;
+  readonly slow: Slowness;
   readonly metrics: Record<'readRepairs' | 'hedgedReads' | 'sharedReads', Pick<CounterSeries, 'add'>>;
   readonly siblingAlarm: Pick<SiblingAlarm, 'noticed'>;
 }
@@ -220,6 +222,7 @@ export interface PreferenceListsDependencies {
   readonly hash64: Hash64;
   readonly layout: PlacingLayout;
   readonly health: PeerHealth;
+  readonly slow: Slowness;
 }
 
 export interface Placed extends ReplicaSets {
@@ -286,15 +289,15 @@ export class PreferenceLists {
     return arrival.signal.aborted;
   }
 
-  /** Returns the replicas that are up: this node first, then the rest by increasing latency. */
+  /** Returns the replicas that are up: this node first unless its disk is slow, then the rest by increasing latency. */
   up(replicas: readonly NodeId[]): readonly NodeId[] {
-    const { self, health } = this.#deps;
+    const { self, health, slow } = this.#deps;
     const nodes: NodeId[] = [];
     const costs: number[] = [];
     // Use insertion sort, because the list is short and every quorum read runs this code.
     for (const node of replicas) {
       if (!health.isUp(node)) continue;
-      const cost = node === self ? -1 : health.latencyMs(node);
+      const cost = node === self ? slow.penaltyMs(self) - 1 : health.latencyMs(node);
       let at = nodes.length;
       for (; at > 0 && (costs[at - 1] as number) > cost; at--) {
         nodes[at] = nodes[at - 1] as NodeId;

@@ -25,6 +25,7 @@ function localOf(records: Partial<LocalRecords>, isSyncing = false) {
   };
   const replica = new LocalReplica(nodeId('a'), {
     records: all,
+    disk: { isBacklogged: false },
     layout: { serving: 1 },
     isSyncing: () => isSyncing,
     timers: env.timers,

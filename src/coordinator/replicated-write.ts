@@ -1,6 +1,7 @@
 /**
  * A write that runs on a replica of the key. This node creates the version, then stores it and sends it to the other replicas in
- * parallel. The write succeeds once the version is stored locally and the consistency level is met (`WriteCore`).
+ * parallel. The write succeeds once the version is stored locally and the consistency level is met (`WriteCore`). If the
+ * local disk is slow, it is enough that the other replicas meet the level.
  *
  * The write goes to every replica regardless of its level, and replicas that miss it get a hint. Replicas in other regions get it
  * through a relay (`relay-sender.ts`). If the cluster map changes during the write, the same version is resent to the new replicas,
@@ -8,7 +9,6 @@
  */
 
 import { siblingsIncluding } from '../core/causality/record.ts';
-import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
 import { OperationError } from '../core/coordinator/failure.ts';
 import { type FallbackNode, WriteCore, writeFailure } from '../core/coordinator/write-core.ts';
 import {
@@ -16,54 +16,23 @@ import {
   failureOfWrite,
   type WrittenVersion,
 } from '../core/coordinator/write-outcome.ts';
-import type { TypedState } from '../core/crdt/typed-state.ts';
 import type { NodeId } from '../core/identity.ts';
-import type { Bucket } from '../core/layout/bucket.ts';
 import type { SharedWait } from '../core/shared-wait.ts';
 import type { Deadlines } from '../env/deadlines.ts';
 import { EngineError } from '../storage/engine.ts';
+import type { DiskBypass } from './disk-bypass.ts';
 import type { WriteOperation, WriteResult } from './operation.ts';
 import type { RepairOutcome, Repairs } from './read-repair.ts';
-import type { RelayedWrite, RelaySender } from './relay-sender.ts';
+import type { RelaySender } from './relay-sender.ts';
 import {
   type CoordinatingReplica,
   type CoordinatorParts,
   checkSiblings,
   hintable,
   type MergeResponse,
-  type Placed,
 } from './replica-client.ts';
 import { storeAgain } from './store-again.ts';
-
-/** Where to send a write, and which acknowledgments it needs. The coordinator makes a new plan if the cluster map changes. */
-export interface WritePlan {
-  readonly placed: Placed;
-  readonly groups: readonly ResponseGroup[];
-  /** The candidate fallback nodes for sloppy handoff, in order of preference. */
-  readonly fallbacks: readonly NodeId[];
-  /** The number of nodes that were available when the write arrived. Used in errors. */
-  readonly alive: number;
-  /** True if this node may act as a fallback node for the write. */
-  readonly mayActAsFallback: boolean;
-}
-
-/** The cluster map changed before the write started, so nothing was written. */
-export interface MisplacedWrite {
-  readonly kind: 'misplaced';
-  readonly placed: Placed;
-}
-
-export interface LeftHints {
-  /** Stores a hint in the background. Without `sync`, the hint survives a process crash but not a power loss. */
-  missed(
-    target: NodeId,
-    key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
-    record: Uint8Array,
-    sync: boolean,
-  ): void;
-  /** Returns the latest known watermark of a node's store, or 0 if none is known. */
-  markOf(node: NodeId): number;
-}
+import type { LeftHints, MadeVersion, MisplacedWrite, SentVersion, WritePlan } from './write-plan.ts';
 
 export interface ReplicatedWriteDependencies extends CoordinatorParts {
   /** Replans a write that has already started, using the current cluster map. */
@@ -77,21 +46,9 @@ export interface ReplicatedWriteDependencies extends CoordinatorParts {
   readonly storing: SharedWait<ReplicatedWrite>;
   /** Tracks the deadlines of the writes that haven't succeeded or failed yet. */
   readonly deadlines: Deadlines<ReplicatedWrite>;
-}
-
-/** The parts of a version that the response needs. The full record isn't kept, because its many objects add GC pressure. */
-interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
-  /** See `siblingsIncluding`. */
-  readonly versionsHeld: number;
-  /** The CRDT state, for the response to an update. */
-  readonly state: TypedState | undefined;
-}
-
-interface SentVersion {
-  readonly core: WriteCore;
-  /** The timeout for calls to other nodes. */
-  readonly timeoutMs: number;
-  readonly remote: RelayedWrite | undefined;
+  /** Schedules `checkDisk` for the writes that only the local disk may be holding up. */
+  readonly diskChecks: Deadlines<ReplicatedWrite>;
+  readonly bypass: DiskBypass;
 }
 
 type State =
@@ -99,14 +56,15 @@ type State =
   | 'waiting'
   /** The version is being stored locally and sent to the other replicas. */
   | 'storing'
-  /** The version is stored locally, and the write is waiting for the other replicas. */
+  /** The version is stored locally or the disk is bypassed, and the write is waiting for the other replicas. */
   | 'counting'
   | 'decided'
-  /** The caller timed out before the version was stored locally. If the version was created, it is still replicated. */
+  /** The write timed out or moved before the version was stored locally. If the version was created, it is still replicated. */
   | 'overdue';
 
 /** The minimum timeout for sending a record to the other replicas. It applies even if the caller's deadline is sooner. */
 const deliveryMsMin = 1_000;
+const diskCheckMs = 25;
 
 const notSynced = { origin: 'write', sync: false } as const;
 const ignored = (): void => {};
@@ -129,6 +87,8 @@ export class ReplicatedWrite {
   #corruption = 0;
   /** True if a replica reported a corrupt record before the version was stored locally. */
   #isCorruptEarly = false;
+  /** True from the time that the write stops waiting for the local disk until that disk has stored it. */
+  #isBypassing = false;
   /** The replicas whose hint has been sent to a fallback node. */
   #fallbackTargets: Set<NodeId> | undefined;
   /** The replicas for which this node has stored a hint. */
@@ -157,6 +117,7 @@ export class ReplicatedWrite {
     const { replica, lists, storing } = this.#deps;
     const prepared = replica.prepare();
     if (prepared !== undefined) {
+      this.#checkDiskLater();
       prepared.then(() => this.#make(repaired)).catch((error) => this.#fail(error));
       return;
     }
@@ -168,6 +129,8 @@ export class ReplicatedWrite {
       this.onDeadline();
       return;
     }
+    const obstacle = this.#operation.gate?.obstacle();
+    if (obstacle !== undefined) throw new OperationError(obstacle);
     const { placed } = this.#plan;
     if (!lists.isCurrent(placed)) {
       this.#end({ kind: 'misplaced', placed });
@@ -191,6 +154,7 @@ export class ReplicatedWrite {
       this.#made = { dot, context, bytes, replayed, versionsHeld, state };
       checkSiblings(this.#deps, bucket, recordKey, record);
       if (!replayed) this.#send(this.#made);
+      else this.#checkDiskLater();
       if (stored === undefined) this.#stored(this.#made);
       else storing.add(stored, this);
       return;
@@ -211,6 +175,7 @@ export class ReplicatedWrite {
    */
   async #catchUp(isBehind: boolean): Promise<void> {
     this.#state = 'waiting';
+    this.#checkDiskLater();
     this.#make(await this.#deps.repairs.catchUp(this.#operation, isBehind));
   }
 
@@ -219,6 +184,7 @@ export class ReplicatedWrite {
     outcome: Exclude<CoordinatedWrite, WrittenVersion>,
     stored: Promise<void> | undefined,
   ): Promise<never> {
+    this.#checkDiskLater();
     await stored;
     throw new OperationError(failureOfWrite(outcome, this.#operation.bucket));
   }
@@ -233,12 +199,38 @@ export class ReplicatedWrite {
     }
   }
 
+  #checkDiskLater(): void {
+    const { diskChecks, env } = this.#deps;
+    diskChecks.add(this, env.clock.monotonicMs() + diskCheckMs);
+  }
+
+  /** Stops waiting for the local disk if it is much slower than another replica's. */
+  checkDisk(): void {
+    const { strength, forwardedUnder, durability } = this.#operation;
+    const made = this.#state === 'storing' ? this.#made : undefined;
+    const canMove = (this.#state === 'waiting' || this.#state === 'storing') && forwardedUnder === undefined;
+    if (made === undefined && !canMove) return;
+    if (this.#deps.bypass.fasterReplicas(this.#plan.placed, strength).length === 0) this.#checkDiskLater();
+    else if (made === undefined) {
+      this.#state = 'overdue';
+      this.#end({ kind: 'stalled' });
+    } else {
+      this.#isBypassing = true;
+      this.#state = 'counting';
+      // With SYNC_ONE, the other replicas haven't been asked to fsync yet.
+      if (this.#sent === undefined || durability === 'sync-one') this.#send(made);
+      else this.#decide(this.#sent.core);
+    }
+  }
+
   #end(result: WriteResult | MisplacedWrite): void {
+    this.#deps.diskChecks.delete(this);
     this.#deps.deadlines.delete(this);
     this.#response.resolve(result);
   }
 
   #fail(error: unknown): void {
+    this.#deps.diskChecks.delete(this);
     this.#deps.deadlines.delete(this);
     if (!(error instanceof EngineError)) {
       this.#response.reject(error);
@@ -254,7 +246,7 @@ export class ReplicatedWrite {
     const { recordKey, durability, deadlineMs, span } = this.#operation;
     const { placed, groups, fallbacks } = this.#plan;
     const { homes: replicas, learners, layoutVersion, regionOf } = placed;
-    const syncedOnly = durability === 'sync-quorum';
+    const syncedOnly = durability === 'sync-quorum' || (this.#isBypassing && this.#sync);
     const down = fallbacks.length === 0 ? fallbacks : lists.down(replicas);
     const core = new WriteCore({ homes: replicas, groups, syncedOnly, fallbacks, down, regionOf });
     const timeoutMs = Math.max(deliveryMsMin, this.#remainingMs());
@@ -346,14 +338,14 @@ export class ReplicatedWrite {
     this.#plan = this.#deps.replan(this.#operation);
     const core = this.#send(this.#made as MadeVersion);
     // If this node has already stored the version, count its acknowledgment again, because resending resets the count.
-    if (this.#state !== 'counting') return;
+    if (this.#state !== 'counting' || this.#isBypassing) return;
     core.acknowledged(this.#deps.self, this.#sync);
     this.#decide(core);
   }
 
   /**
-   * Called once the version is stored locally. The response always waits for this, even if the other replicas meet the level, so
-   * that a client can read its own writes from the same node.
+   * Called once the version is stored locally. Unless the disk is slow, the response waits for this even if the other replicas
+   * meet the level, so that a client can read its own writes from the same node.
    */
   #stored(version: MadeVersion): void {
     const { replica, repairs, self } = this.#deps;
@@ -361,7 +353,9 @@ export class ReplicatedWrite {
     this.#corruption = replica.corruptionOf(recordKey);
     // If the write is a retry, the version hasn't been sent yet, because the original attempt had to reach the disk first.
     const core = this.#sent?.core ?? this.#send(version);
-    this.#state = 'counting';
+    this.#deps.diskChecks.delete(this);
+    this.#isBypassing = false;
+    if (this.#state !== 'decided') this.#state = 'counting';
     if (this.#isCorruptEarly) repairs.later(bucket, recordKey);
     core.acknowledged(self, this.#sync);
     this.#decide(core);
@@ -387,6 +381,7 @@ export class ReplicatedWrite {
       for (const fallbackNode of core.fallbackNodes()) this.#sendToFallback(core, fallbackNode);
       return;
     }
+    if (this.#state === 'storing' && step.kind === 'done') this.#checkDiskLater();
     if (this.#state !== 'counting') return;
     this.#state = 'decided';
     this.#deps.deadlines.delete(this);
@@ -407,7 +402,9 @@ export class ReplicatedWrite {
       state,
       report: { achieved: strength, acked, hinted, synced, replayed, coordinator: self, layoutVersion },
     };
-    if (replica.corruptionOf(recordKey) === this.#corruption) this.#response.resolve(result);
+    if (this.#isBypassing) this.#deps.bypass.used();
+    if (this.#isBypassing || replica.corruptionOf(recordKey) === this.#corruption)
+      this.#response.resolve(result);
     else
       storeAgain(this.#deps, this.#operation, bytes).then(
         () => this.#response.resolve(result),
@@ -438,7 +435,8 @@ export class ReplicatedWrite {
   /** Schedules a repair after a replica reports corruption. Repairs read from disk, so the write must be stored locally first. */
   #corrupt(): void {
     const { bucket, recordKey } = this.#operation;
-    if (this.#state === 'counting' || this.#state === 'decided') this.#deps.repairs.later(bucket, recordKey);
+    const isStored = (this.#state === 'counting' || this.#state === 'decided') && !this.#isBypassing;
+    if (isStored) this.#deps.repairs.later(bucket, recordKey);
     else this.#isCorruptEarly = true;
   }
 

@@ -108,6 +108,12 @@ const statuses: {
     message: `${failure.problem}. Retry after ${Math.ceil(failure.retryAfterMs)} ms, or use another node`,
     retryAfterMs: failure.retryAfterMs,
   }),
+  late: () =>
+    notApplied(
+      status.UNAVAILABLE,
+      ErrorReason.ERROR_REASON_LATE_WRITE,
+      'the write could not start in time, because a node was slow or paused, or because its clock differs. This attempt was not applied and is safe to retry',
+    ),
   draining: () =>
     notApplied(
       status.UNAVAILABLE,

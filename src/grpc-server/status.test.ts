@@ -60,6 +60,7 @@ const failures: { readonly [K in Failure['kind']]: readonly (Failure & { readonl
   draining: [{ kind: 'draining' }],
   contention: [{ kind: 'contention' }],
   'request-forgotten': [{ kind: 'request-forgotten' }],
+  late: [{ kind: 'late' }],
   'writer-expired': [
     { kind: 'writer-expired', outcome: 'unknown' },
     { kind: 'writer-expired', outcome: 'not-applied' },

@@ -5,6 +5,7 @@ import { type KnownLeader, Leadership } from '../core/linearizable/leadership.ts
 import { allOwners, areSameGroups, isMajority, type OwnerGroups } from '../core/linearizable/owner-groups.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import { roundMax } from '../core/linearizable/stamp.ts';
+import type { Slowness } from '../core/slowness.ts';
 import type { Timers } from '../env/env.ts';
 import type { OwnersQueryOptions, OwnersQueryParts, Shown } from './owners-query.ts';
 
@@ -14,6 +15,7 @@ export interface CandidacyParts
   readonly leader: Leader;
   readonly promises: { get(place: KeyPartition): PartitionPromise };
   readonly timers: Timers;
+  readonly peers: { readonly slow: Slowness };
 }
 
 /** A request to all acceptors. `onRejected` is called after `Candidacy.heard` has recorded the rejection. */
@@ -56,7 +58,7 @@ export class Candidacy {
 
   /** The highest known ballot and its leader. The leader is omitted if it is this node or is unreachable. */
   get knownLeader(): KnownLeader {
-    const { owners, self, client, promises } = this.#parts;
+    const { owners, self, client, promises, peers } = this.#parts;
     const own = promises.get(this.#place);
     const isHeard =
       this.#heard.round > own.round ||
@@ -64,7 +66,10 @@ export class Candidacy {
     const { round, leader } = isHeard ? this.#heard : own;
     const node = leader && owners.nodeOf(leader.store);
     return {
-      node: node === undefined || node === self || !client.isResponding(node) ? undefined : node,
+      node:
+        node === undefined || node === self || !client.isResponding(node) || peers.slow.isStalled(node)
+          ? undefined
+          : node,
       round,
     };
   }

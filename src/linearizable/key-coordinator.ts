@@ -6,7 +6,7 @@
  */
 
 import { quorumOf } from '../core/coordinator/consistency-level.ts';
-import { invalid, OperationError } from '../core/coordinator/failure.ts';
+import { type Failure, invalid, OperationError } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import { type OwnerClass, stableClassOf } from '../core/layout/owner-class.ts';
 import { type Hash64, partitionOf, tokenOf } from '../core/layout/token.ts';
@@ -27,14 +27,15 @@ import { sleep } from '../env/async.ts';
 import { Backoff } from '../env/backoff.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env } from '../env/env.ts';
-import { type KeyLed, type LeadKey, ReplicaError_Kind } from '../gen/kindred/peer/v1/peer.ts';
-import { endAfter, type Span } from '../observe/tracing/span.ts';
+import type { LeadKey } from '../gen/kindred/peer/v1/peer.ts';
+import { endAfter } from '../observe/tracing/span.ts';
 import type { CallOutcome } from '../peer-link/call-outcome.ts';
-import { type RequestOutcome, typedOutcome } from '../peer-link/peer-request.ts';
+import { typedOutcome } from '../peer-link/peer-request.ts';
 import { tracedLink } from '../peer-link/traced-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { findDetour } from './detours.ts';
 import type { KeyOperation, KeyOperations, KeyReport, KeyResult } from './key-operation.ts';
+import { type Led, ledOf } from './leader-outcome.ts';
 import { type LeaderRoute, LeaderRoutes } from './leader-routes.ts';
 import type { Leaders } from './leaders.ts';
 import type { PartitionLeadParts, RequestProgress } from './partition-lead.ts';
@@ -63,20 +64,6 @@ interface PassedOperation {
   readonly sentMs: number;
 }
 
-/** The result of one attempt to execute an operation on the key's leader. */
-type Led<Result> =
-  | { readonly kind: 'led'; readonly result: Result }
-  | { readonly kind: 'not-leading'; readonly leader: KnownLeader }
-  /**
-   * The node did not execute the operation. `isExcused` is true for a timeout that doesn't indicate a node
-   * failure. Either the deadline was short, or the node has since responded to other calls.
-   */
-  | { readonly kind: 'refused'; readonly isExcused?: boolean }
-  /** The node did nothing, because it has a different cluster map. */
-  | { readonly kind: 'misplaced' }
-  /** The node may have executed the operation. */
-  | { readonly kind: 'lost'; readonly isExcused?: boolean };
-
 type LedHere = Extract<Led<KeyResult>, { readonly kind: 'led' | 'not-leading' }>;
 
 export class KeyCoordinator implements KeyOperations {
@@ -95,7 +82,7 @@ export class KeyCoordinator implements KeyOperations {
     const { owners, client } = dependencies;
     this.#routes = new LeaderRoutes({
       ...dependencies,
-      isUp: (node) => client.isResponding(node),
+      isUp: (node) => client.isResponding(node) && !dependencies.peers.slow.isStalled(node),
       replicasOf: (place) => owners.replicasOf(place),
     });
     this.#silences = new Deadlines(dependencies.env, ({ key, route, sentMs }) => {
@@ -224,6 +211,8 @@ export class KeyCoordinator implements KeyOperations {
       }
       this.#requireMajority(key);
       if (env.clock.monotonicMs() >= deadlineMs) throw this.#tooLate(operation);
+      const obstacle = operation.gate?.obstacle();
+      if (obstacle !== undefined) throw new OperationError(obstacle);
       let route = this.#routes.to(key);
       if (route?.isCutOff === true && passedOn === undefined) route = await this.#detour(key);
       if (route === undefined) continue;
@@ -241,7 +230,7 @@ export class KeyCoordinator implements KeyOperations {
       const { replaces, relay } = route;
       const encoded = operation.encodeForwarded();
       const call = { operation: encoded, key: nothing, damagedStore: 0, damage: 0, replaces, relay };
-      const led = await this.#askLeader(key, route, call, deadlineMs, operation.span);
+      const led = await this.#askLeader(key, route, call, deadlineMs, operation);
       switch (led.kind) {
         case 'led':
           return { kind: 'forwarded', result: led.result };
@@ -250,6 +239,9 @@ export class KeyCoordinator implements KeyOperations {
           break;
         case 'refused':
           if (!led.isExcused) this.#routes.failed(key, route);
+          break;
+        case 'abandoned':
+          if (request.change !== undefined) throw this.#unknown(operation, 0, 'replica-failure');
           break;
         case 'misplaced':
           break;
@@ -263,7 +255,11 @@ export class KeyCoordinator implements KeyOperations {
   /** Executes the operation if this node is or can become the key's leader. */
   async #leadHere(operation: KeyOperation, key: AskedKey, replaces: number): Promise<LedHere> {
     const { leaders, env, self } = this.#deps;
-    const { request, deadlineMs, span } = operation;
+    const { deadlineMs, span } = operation;
+    let obstacle: Failure | undefined;
+    const request = gatedRequest(operation, (found) => {
+      obstacle = found;
+    });
     const partition = leaders.of(key);
     const lead =
       partition.readyNow ?? (await endAfter(span?.child('find leader'), partition.ready(replaces)));
@@ -294,6 +290,7 @@ export class KeyCoordinator implements KeyOperations {
       return { kind: 'not-leading', leader: { node: isLeading ? self : undefined, round } };
     }
     this.#routes.led(key, self);
+    if (obstacle !== undefined && served.kind === 'unchanged') throw new OperationError(obstacle);
     return { kind: 'led', result: this.#resultOf(served, progress.acked) };
   }
 
@@ -325,7 +322,7 @@ export class KeyCoordinator implements KeyOperations {
     route: LeaderRoute,
     value: LeadKey,
     deadlineMs: number,
-    span?: Span,
+    operation?: KeyOperation,
   ): Promise<Led<Uint8Array>> {
     const { env, peers, layout, regions } = this.#deps;
     const { node } = route;
@@ -339,7 +336,12 @@ export class KeyCoordinator implements KeyOperations {
     return new Promise((resolve) => {
       const passed: PassedOperation = { key, route, sentMs };
       this.#silences.add(passed, sentMs + silentMsMax + allowanceMs);
+      const stopWatching = peers.slow.watch(node, () => {
+        if (operation?.request.change === undefined || operation.gate?.abandon() === true)
+          resolve({ kind: 'abandoned' });
+      });
       const responded = (outcome: CallOutcome): void => {
+        stopWatching();
         const isExcused = isShort || (this.#respondedMs.get(node) ?? 0) > sentMs;
         // If the call timed out on a short deadline, leave it in `#silences` so that its timer still fires. Otherwise, a node that
         // makes only short-deadline calls would never detect a dead leader.
@@ -349,7 +351,7 @@ export class KeyCoordinator implements KeyOperations {
         if (led.kind === 'led' && !route.relay) this.#routes.led(key, node);
         resolve(led);
       };
-      const link = tracedLink(peers.link(node), node, span);
+      const link = tracedLink(peers.link(node), node, operation?.span);
       link.call({ $case: 'leadKey', value }, timeoutMs, responded, layout.version);
     });
   }
@@ -390,11 +392,15 @@ export class KeyCoordinator implements KeyOperations {
     });
   }
 
-  #unknown({ recordKey, bucket, request }: KeyOperation, responded: number): OperationError {
+  #unknown(
+    { recordKey, bucket, request }: KeyOperation,
+    responded: number,
+    kind: 'quorum-timeout' | 'replica-failure' = 'quorum-timeout',
+  ): OperationError {
     const { owners, peers } = this.#deps;
     const replicas = owners.replicasOf(this.keyOf(recordKey, stableClassOf(bucket)));
     return new OperationError({
-      kind: 'quorum-timeout',
+      kind,
       outcome: 'unknown',
       isIdKept: request.mark !== undefined,
       required: quorumOf(replicas.length),
@@ -403,6 +409,23 @@ export class KeyCoordinator implements KeyOperations {
       failures: [],
     });
   }
+}
+
+/** Returns a request that changes nothing if its caller has given up by the time that the leader applies it. */
+function gatedRequest(
+  { request, gate }: KeyOperation,
+  onChecked: (obstacle: Failure | undefined) => void,
+): KeyOperation['request'] {
+  const { change } = request;
+  if (gate === undefined || change === undefined) return request;
+  return {
+    ...request,
+    change: (...call) => {
+      const obstacle = gate.obstacle();
+      onChecked(obstacle);
+      return obstacle === undefined ? change(...call) : undefined;
+    },
+  };
 }
 
 /** Throws NotLeadingError if this node is not the leader. The forwarding node then looks for the leader. */
@@ -416,28 +439,4 @@ function storageFailed(error: unknown): never {
   if (!(error instanceof EngineError)) throw error;
   const kind = error.code === 'disk-full' ? 'disk-full' : 'storage-failed';
   throw new OperationError({ kind, outcome: 'not-applied', problem: error.message });
-}
-
-function ledOf(outcome: RequestOutcome<'leadKey'>, isExcused: boolean): Led<Uint8Array> {
-  switch (outcome.kind) {
-    case 'not-sent':
-      return { kind: 'refused' };
-    case 'lost':
-      return { kind: 'lost' };
-    case 'timed-out':
-      return { kind: outcome.sent ? 'lost' : 'refused', isExcused };
-    case 'reply':
-      return ledResponse(outcome.value);
-    case 'error': {
-      const { kind } = outcome.error;
-      if (kind === ReplicaError_Kind.KIND_WRONG_LAYOUT) return { kind: 'misplaced' };
-      if (kind === ReplicaError_Kind.KIND_EXPIRED) return { kind: 'refused', isExcused };
-      return { kind: kind === ReplicaError_Kind.KIND_STORAGE_FAILED ? 'lost' : 'refused' };
-    }
-  }
-}
-
-function ledResponse({ led, result, leader, round }: KeyLed): Led<Uint8Array> {
-  if (led) return { kind: 'led', result };
-  return { kind: 'not-leading', leader: { node: leader === '' ? undefined : (leader as NodeId), round } };
 }

@@ -1,3 +1,4 @@
+import type { StartGate } from '../core/coordinator/failure.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { Bucket } from '../core/layout/bucket.ts';
 import type { KeyRequest } from '../core/linearizable/key-request.ts';
@@ -17,6 +18,8 @@ export interface KeyOperation {
   readonly request: KeyRequest;
   /** Monotonic milliseconds. */
   readonly deadlineMs: number;
+  /** Set for a write that a client can abandon. */
+  readonly gate?: StartGate | undefined;
   /** Encodes the operation as `kindred.v1.Operation`, for forwarding to the leader. */
   readonly encodeForwarded: () => Uint8Array;
   /** Set if a peer forwarded the operation, and undefined if it came directly from a client. */

@@ -1,6 +1,6 @@
 /**
  * Chooses the node to send a key's operations to. The partition's first replica normally leads, and other
- * replicas redirect to the leader. If the leader is unreachable or silent for a second, another replica is
+ * replicas redirect to the leader. If the leader is unreachable or stalled, another replica is
  * asked to take over. In a cluster with regions, a replica in the leader region is preferred.
  */
 
@@ -99,9 +99,10 @@ export class LeaderRoutes {
     if (preferred !== undefined) return { node: preferred, replaces: round, relay: false, isCutOff };
     const candidates = better.length > 0 ? better : replicas;
     const isAsUsual = candidates[0] === replicasOf(place)[0];
-    const node = isAsUsual
-      ? candidates[0]
-      : candidates[Math.floor(env.random.fraction() * candidates.length)];
+    // All nodes notice a frozen leader at about the same time. They choose the same successor, so that the election isn't tied.
+    const choice =
+      better.length > 0 ? place.partition : Math.floor(env.random.fraction() * candidates.length);
+    const node = candidates[isAsUsual ? 0 : choice % candidates.length];
     return node && { node, replaces: round, relay: false };
   }
 

@@ -5,6 +5,7 @@ import { PartitionTable } from '../core/layout/partition-table.ts';
 import type { ExpiryClock } from '../core/linearizable/expiry.ts';
 import type { AskedKey } from '../core/linearizable/owner-query.ts';
 import type { OwnHistory } from '../core/linearizable/recall.ts';
+import { slowDiskMs } from '../core/slowness.ts';
 import type { BackgroundService } from '../env/background-service.ts';
 import { Deadlines } from '../env/deadlines.ts';
 import type { Env, Timer } from '../env/env.ts';
@@ -126,14 +127,23 @@ export class Leaders implements BackgroundService {
   }
 
   #handBack(): void {
-    const { owners, self, client, regions } = this.#deps;
+    const {
+      owners,
+      self,
+      client,
+      regions,
+      peers: { slow },
+    } = this.#deps;
     for (const lead of this.#partitions.values()) {
       if (lead.present === undefined) continue;
       const [first] = owners.replicasOf(lead.place);
       // A leader outside the leader region steps down if any replica in that region is reachable. It doesn't
       // wait for the partition's first replica, which may be down for a long time.
       const hasSuccessor = regions.isInLeaderRegion(self, lead.place)
-        ? first !== undefined && first !== self && client.isResponding(first)
+        ? first !== undefined &&
+          first !== self &&
+          client.isResponding(first) &&
+          slow.penaltyMs(first) < slowDiskMs
         : !regions.isCutOff(lead.place);
       if (hasSuccessor) void lead.stepDownWhenIdle('handed-back', drainTimeoutMs);
     }

@@ -10,6 +10,7 @@ import { areSameGroups, isMajority } from '../core/linearizable/owner-groups.ts'
 import type { AskedKey, AskedOwner } from '../core/linearizable/owner-query.ts';
 import type { Leader, PartitionPromise } from '../core/linearizable/partition-promise.ts';
 import type { OwnHistory } from '../core/linearizable/recall.ts';
+import type { DiskLoad } from '../core/slowness.ts';
 import { sleep } from '../env/async.ts';
 import { crc32 } from '../env/crc32.ts';
 import { bytesOfName, nameOf } from '../env/key-name.ts';
@@ -43,7 +44,7 @@ export interface PartitionLeadParts extends OwnersQueryParts, CandidacyParts {
     ageMs(key: AskedKey, record: LinearizableRecord): number | undefined;
     historyOf(key: AskedKey): OwnHistory;
   };
-  readonly disk: { readonly queuedBytes: number };
+  readonly disk: { readonly queuedBytes: number; readonly load: Pick<DiskLoad, 'isBacklogged'> };
   readonly storeRebuild: { readonly isCopying: boolean };
   readonly metrics: Pick<LinearizableMetrics, 'taken' | 'ended' | 'contended'>;
   readonly waits: KeyWaits;
@@ -150,7 +151,8 @@ export class PartitionLead {
    */
   get #isBehind(): boolean {
     const { owners, leader, disk, storeRebuild } = this.#parts;
-    const isDiskBehind = disk.queuedBytes > queuedBytesMax || storeRebuild.isCopying;
+    const isDiskBehind =
+      disk.queuedBytes > queuedBytesMax || disk.load.isBacklogged || storeRebuild.isCopying;
     return isDiskBehind && isMajority(owners.groupsOf(this.place), (store) => store !== leader.store);
   }
 

@@ -8,13 +8,14 @@ import { newestOf, type ShownState, stateOf } from '../core/linearizable/key-agr
 import type { LinearizableRecord } from '../core/linearizable/linearizable-record.ts';
 import { allOwners, isMajority } from '../core/linearizable/owner-groups.ts';
 import type { AskedKey, AskedResponse } from '../core/linearizable/owner-query.ts';
+import type { Slowness } from '../core/slowness.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { OwnerPeers } from './owner-client.ts';
 import { type OwnersQueryParts, shownState } from './owners-query.ts';
 
 export interface QuorumReadParts
   extends Pick<OwnersQueryParts, 'self' | 'owners' | 'regions' | 'client' | 'layout'> {
-  readonly peers: Omit<OwnerPeers, 'heartbeatAgoMs'>;
+  readonly peers: Omit<OwnerPeers, 'heartbeatAgoMs'> & { readonly slow: Slowness };
 }
 
 export interface QuorumRead {
@@ -38,7 +39,7 @@ export function readQuorum(
     .flatMap((store) => {
       const node = owners.nodeOf(store);
       if (node === undefined || !peers.isUp(node)) return [];
-      const costMs = node === self ? -1 : peers.latencyMs(node);
+      const costMs = node === self ? peers.slow.penaltyMs(self) - 1 : peers.latencyMs(node);
       return { store, node, distanceMs: regions.distanceMs(node), costMs };
     })
     // Sort by the distance to each region first. Call latency alone is misleading, because calls to a nearby

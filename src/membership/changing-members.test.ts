@@ -2,6 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { FakeEnv } from '../../test/support/fakes/fake-env.ts';
+import { idleDisk } from '../../test/support/fakes/healthy-nodes.ts';
 import { ClusterLayout } from '../config/cluster-layout.ts';
 import type { Config } from '../config/config.ts';
 import { parseConfig } from '../config/parse-config.ts';
@@ -70,6 +71,7 @@ class World {
         env,
         network,
         log: silentLogger(),
+        disk: idleDisk,
         clock: new HybridClock(() => env.clock.wallMicros(), 0),
         hello: () =>
           Hello.fromPartial({

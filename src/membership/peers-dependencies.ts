@@ -1,6 +1,7 @@
 /** The dependencies of `Peers` on the rest of the node. */
 
 import type { NodeId } from '../core/identity.ts';
+import type { DiskLoad } from '../core/slowness.ts';
 import type { FrameStream } from '../env/network.ts';
 import type { WanTrafficOf } from '../peer-link/wan-traffic.ts';
 import type { NodeGossipDependencies } from './gossip/node-gossip.ts';
@@ -20,6 +21,7 @@ export interface PeersDependencies
   readonly onNewerMap: (node: NodeId) => void;
   /** Called with the stream of a node that is waiting to be added to the cluster. */
   readonly onJoining: (stream: FrameStream) => void;
+  readonly disk: DiskLoad;
   readonly wanTrafficOf?: WanTrafficOf;
   readonly facts: NonNullable<NodeGossipDependencies['facts']>;
 }

@@ -5,26 +5,34 @@
 
 import type { Config, MemberConfig } from '../config/config.ts';
 import type { Alarm } from '../core/alarm.ts';
+import { offeredMicros } from '../core/causality/start-window.ts';
 import type { MemberAddress } from '../core/cluster-map/member-address.ts';
 import type { NodeId } from '../core/identity.ts';
 import type { ProbeCounts } from '../core/membership/failure-detector.ts';
 import type { Timer } from '../env/env.ts';
 import type { FrameStream, Listener } from '../env/network.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
+import type { DialTarget } from '../peer-link/dialer.ts';
 import type { Admit } from '../peer-link/hello.ts';
 import { type LinkLimits, linkLimits } from '../peer-link/link-limits.ts';
-import type { PeerLinkDependencies } from '../peer-link/link-options.ts';
-import { PeerLink } from '../peer-link/peer-link.ts';
+import type { CallName } from '../peer-link/peer-calls.ts';
+import type { PeerLink } from '../peer-link/peer-link.ts';
 import { PeerServer } from '../peer-link/peer-server.ts';
-import type { PeerCallHandlers, PeerServerDependencies } from '../peer-link/served-calls.ts';
+import {
+  type PeerCallHandlers,
+  type PeerServerDependencies,
+  storingCalls,
+} from '../peer-link/served-calls.ts';
 import { EngineError } from '../storage/engine.ts';
 import { addressEntry, NodeGossip } from './gossip/node-gossip.ts';
 import { Joining, joinWaitMs } from './joining.ts';
 import { Heartbeats, hasSameAddress } from './liveness/heartbeats.ts';
 import { AccrualLiveness, type Liveness } from './liveness/liveness.ts';
 import { LivenessLog } from './liveness/liveness-log.ts';
+import { memberLink } from './member-link.ts';
 import { PeerLocator } from './peer-locator.ts';
 import type { PeersDependencies } from './peers-dependencies.ts';
+import { SlowNodes } from './slow-nodes.ts';
 
 /**
  * The maximum total size of one peer's background calls in flight. Background calls are those that no client
@@ -45,6 +53,7 @@ interface Links {
 export class Peers {
   readonly liveness: Liveness & Pick<AccrualLiveness, 'regions'>;
   readonly gossip: NodeGossip;
+  readonly slow: SlowNodes;
   readonly #deps: PeersDependencies;
   readonly #config: Config;
   readonly #links = new Map<NodeId, Links>();
@@ -106,6 +115,17 @@ export class Peers {
       },
     );
     this.liveness = this.#detector;
+    this.slow = new SlowNodes(
+      {
+        self: config.node,
+        clock: env.clock,
+        disk: dependencies.disk,
+        links: this.#links,
+        isRemote: (node) => this.#detector.regions.isRemote(node),
+        onChange: () => this.#viewChanged(),
+      },
+      config.failureDetector.acceptablePauseMs,
+    );
     this.#detector.onChange((change) => {
       this.gossip.partnersChanged(change);
       this.#livenessLog.changed(change);
@@ -276,7 +296,16 @@ export class Peers {
   latencyMs(node: NodeId): number {
     if (node === this.#config.node) return 0;
     const penaltyMs = this.#detector.state(node) === 'up' ? 0 : suspectPenaltyMs;
-    return (this.link(node).latencyMs ?? 0) + penaltyMs;
+    return (this.link(node).latencyMs ?? 0) + penaltyMs + this.slow.penaltyMs(node);
+  }
+
+  /** The time that clients may base start deadlines on. See `offeredMicros`. */
+  get offeredMicros(): number | undefined {
+    const others = [...this.#links].map(([node, { data }]) => ({
+      softwareVersion: data.softwareVersion,
+      offsetMicros: this.#detector.viewOf(node)?.clockOffsetMicros,
+    }));
+    return offeredMicros(this.#deps.clock, others, this.#config.clock.aheadMsMax * 1_000);
   }
 
   usualMs(node: NodeId): number | undefined {
@@ -304,7 +333,8 @@ export class Peers {
   }
 
   /** Returns the reason that this node can't serve a call yet, or `undefined` if it can. */
-  #notServing(needsJoined: boolean): string | undefined {
+  #notServing(needsJoined: boolean, name: CallName): string | undefined {
+    if (this.#deps.disk.isBacklogged && storingCalls.has(name)) return "the node's disk is too far behind";
     if (!this.checked) return 'the node is waiting for its peers to approve its data';
     return needsJoined && !this.hasJoined ? 'the node is starting' : undefined;
   }
@@ -387,7 +417,9 @@ export class Peers {
         env,
         arrivedMs,
         handlers,
-        notServing: (call) => this.#notServing(call.needsJoined),
+        clock: this.#deps.clock,
+        diskDelayMs: () => this.slow.reportedDelayMs,
+        notServing: (call, name) => this.#notServing(call.needsJoined, name),
         storageFailure: (error) => (error instanceof EngineError ? error.code : undefined),
         onUnexpected: (error) => log.error({ error }, 'a peer call failed unexpectedly'),
         hello,
@@ -409,35 +441,9 @@ export class Peers {
     );
   }
 
-  #newLink(
-    peer: string,
-    address: { readonly host: string; readonly port: number },
-    channel: 'data' | 'background',
-  ): PeerLink {
-    const { env, network, hello, layout, log } = this.#deps;
-    const { peers } = this.#config;
-    const onRejected = (reason: string): void => {
-      log.error({ peer }, `handshake with ${peer} was rejected: ${reason}`);
-    };
-    const dependencies: Required<PeerLinkDependencies> = {
-      network,
-      env,
-      hello,
-      layoutVersion: () => layout.version,
-      onNewerMap: () => this.#deps.onNewerMap(peer as NodeId),
-      onRejected,
-      wanTrafficOf: (node) => this.#deps.wanTrafficOf?.(node),
-      checkStore: this.#heartbeats.checkStore,
-    };
-    return new PeerLink(dependencies, {
-      peer,
-      address,
-      channel,
-      backoffMsMin: peers.reconnectMs,
-      backoffMsMax: peers.reconnectMsMax,
-      queueBytesMax: this.#limits.queueBytesMax,
-      callBytesMax: this.#limits.messageBytesMax,
-    });
+  #newLink(peer: string, address: DialTarget['address'], channel: 'data' | 'background'): PeerLink {
+    const dependencies = { ...this.#deps, checkStore: this.#heartbeats.checkStore };
+    return memberLink(dependencies, { peer, address, channel }, { ...this.#config.peers, ...this.#limits });
   }
 
   #connect(member: MemberConfig): void {

@@ -27,6 +27,7 @@ export function alarmsOf(
     ...(unreadyReason === undefined ? [] : [unreadyAlarm(parts, unreadyReason)]),
     ...peerAlarms(parts, config, viewOf),
     ...storeAlarms(parts, config),
+    ...slowDiskAlarms(parts, config),
     ...(parts.security?.certificates.alarms ?? []),
     ...(parts.access.jwt?.keys.alarms ?? []),
     ...exchangeAlarms(parts, config),
@@ -72,7 +73,7 @@ function peerAlarms(
 ): readonly Alarm[] {
   const alarms: Alarm[] = [];
   for (const { node: peer, clockOffsetMicros } of peers.liveness.view()) {
-    const { state, reason } = viewOf(peer as NodeId);
+    const { state, reason, slowCause } = viewOf(peer as NodeId);
     const status = { peer, summary: `${peer} is ${state}: ${reason}` };
     if (state === 'suspect') {
       alarms.push({
@@ -86,6 +87,13 @@ function peerAlarms(
         problem: `${peer} is down or unreachable: ${reason}.`,
         remedy: `Start ${peer} or restore the network to it, and it will catch up automatically. If it is permanently gone, replace it or remove it from the cluster.`,
       });
+    } else if (slowCause === 'unresponsive') {
+      alarms.push({
+        peer,
+        summary: `${peer} is slow to respond: check its CPU and network`,
+        problem: `${peer} is slow to respond, so requests use other replicas where they can.`,
+        remedy: `Check whether ${peer} is short of CPU or memory, and whether the network to it drops packets.`,
+      });
     }
     const aheadMs = Math.abs(clockOffsetMicros ?? 0) / 1000;
     if (aheadMs > config.clock.aheadMsMax) {
@@ -98,6 +106,18 @@ function peerAlarms(
     }
   }
   return alarms;
+}
+
+function slowDiskAlarms({ peers, store }: NodeParts, { node }: Config): readonly Alarm[] {
+  if (peers.slow.causeOf(node) !== 'disk') return [];
+  const delayMs = Math.round(store.load.delayMs);
+  return [
+    {
+      summary: `the disk is slow: writes wait ${delayMs} ms for it`,
+      problem: `This node's disk is slow: writes wait ${delayMs} ms for it. Requests use other replicas where they can.`,
+      remedy: "Check the disk's health and I/O limits. If the disk doesn't recover, replace it.",
+    },
+  ];
 }
 
 function storeAlarms({ store, diskGuard, tombstones }: NodeParts, config: Config): readonly Alarm[] {

@@ -27,6 +27,7 @@ export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): Node
       lastHeartbeatAgoMs: undefined,
       incarnation: peers.incarnation,
       clockAheadMs: 0,
+      slowCause: peers.slow.causeOf(node),
       softwareVersion,
       upSinceMicros: startedAtMicros,
     };
@@ -44,6 +45,7 @@ export function viewOfNode(parts: NodeParts, config: Config, node: NodeId): Node
     lastHeartbeatAgoMs: seen?.lastHeartbeatAgoMs,
     incarnation: seen?.incarnation ?? 0,
     clockAheadMs: seen?.clockOffsetMicros === undefined ? undefined : seen.clockOffsetMicros / 1000,
+    slowCause: peers.slow.causeOf(node),
     softwareVersion: peers.link(node).peer?.softwareVersion,
     upSinceMicros:
       state === 'up' && seen !== undefined ? env.clock.wallMicros() - seen.sinceMs * 1000 : undefined,
@@ -162,6 +164,7 @@ export function readGauges(
         clockOffsetMicros === undefined ? [] : [[node, clockOffsetMicros / 1e6] as const],
       ),
   );
+  readSlowness(metrics, parts);
   metrics.queueDepth.readWith(() => [
     ['client', server.requestsInFlight],
     ['peer', peers.callsInFlight],
@@ -177,4 +180,15 @@ export function readDisk(metrics: Metrics, path: string): void {
   const space = new DiskSpace(path);
   metrics.diskFreeBytes.readWith(() => space.last?.free ?? []);
   metrics.diskSizeBytes.readWith(() => space.last?.size ?? []);
+}
+
+function readSlowness(metrics: Metrics, { env, layout, store, peers }: NodeParts): void {
+  metrics.diskPendingSeconds.readWith(() => store.load.pendingMs / 1000);
+  metrics.diskSlow.readWith(() => (peers.slow.causeOf(layout.self.id) === 'disk' ? 1 : 0));
+  metrics.peerStalledSeconds.readWith(() =>
+    layout.others.map(({ id }) => [id, peers.link(id).pace.stalledMs(env.clock.monotonicMs()) / 1000]),
+  );
+  metrics.peerSlow.readWith(() =>
+    layout.others.map(({ id }) => [id, peers.slow.causeOf(id) === 'unresponsive' ? 1 : 0]),
+  );
 }

@@ -81,6 +81,14 @@ export class Metrics extends MetricSet {
     'kindred_replayed_writes_total',
     'Retried writes that were recognized by their request ID and not applied again.',
   );
+  readonly lateWrites = this.count(
+    'kindred_late_writes_total',
+    'Write attempts that were rejected because they missed their start deadline or waited through a pause of this node.',
+  );
+  readonly slowDiskWrites = this.count(
+    'kindred_slow_disk_writes_total',
+    "Writes that were handed off to another replica or acknowledged without this node's disk, because that disk was slow.",
+  );
   readonly corruptRecords = this.count(
     'kindred_damaged_records_total',
     'Corrupt records, detected by a checksum mismatch. If the value is above 0, check the disk.',
@@ -148,6 +156,24 @@ export class Metrics extends MetricSet {
   readonly clockSkewSeconds = this.gauge(
     'kindred_clock_skew_seconds',
     "The peer's wall clock minus this node's wall clock. The series is absent while the peer is failed.",
+    'peer',
+  );
+  readonly diskPendingSeconds = this.gauge(
+    'kindred_disk_pending_seconds',
+    'Age of the oldest write that is waiting for the disk. It keeps growing if the disk hangs.',
+  );
+  readonly peerStalledSeconds = this.gauge(
+    'kindred_peer_stalled_seconds',
+    'How long a connected peer in this region has left a probe unanswered.',
+    'peer',
+  );
+  readonly diskSlow = this.gauge(
+    'kindred_disk_slow',
+    "1 if this node's disk has been slow for five seconds, and 0 otherwise.",
+  );
+  readonly peerSlow = this.gauge(
+    'kindred_peer_slow',
+    '1 if the peer has been responding late for five seconds, and 0 otherwise.',
     'peer',
   );
   readonly queueDepth = this.gauge(

@@ -5,11 +5,12 @@ import { FrameWriter } from './frame-writer.ts';
 import { callBytes, envelopeBytes, messageOf, replyBytes, replyMessageOf } from './peer-calls.ts';
 
 /** Encodes an `ExchangeRequest` without a handshake. */
-export function encodeCalls(layoutVersion: number, calls: readonly ReplicaCall[]): Uint8Array {
+export function encodeCalls(layoutVersion: number, calls: readonly ReplicaCall[], fence = 0): Uint8Array {
   let capacity = envelopeBytes;
   for (const { call, trace } of calls)
     capacity += (call === undefined ? envelopeBytes : callBytes(call)) + traceBytes(trace);
   const frame = new FrameWriter(capacity);
+  frame.fixed(4, fence);
   for (let i = calls.length - 1; i >= 0; i--) {
     const { id, timeoutMs, call, trace } = calls[i] as ReplicaCall;
     const end = frame.at;
@@ -38,10 +39,12 @@ export function traceBytes(trace: TraceContext | undefined): number {
 }
 
 /** Encodes an `ExchangeResponse` without a handshake response. */
-export function encodeReplies(sent: readonly ReplicaReply[]): Uint8Array {
+export function encodeReplies(sent: readonly ReplicaReply[], fence = 0, diskDelayMs = 0): Uint8Array {
   let capacity = envelopeBytes;
   for (const { reply } of sent) capacity += reply === undefined ? envelopeBytes : replyBytes(reply);
   const frame = new FrameWriter(capacity);
+  frame.number(4, diskDelayMs);
+  frame.fixed(3, fence);
   for (let i = sent.length - 1; i >= 0; i--) {
     const { id, reply } = sent[i] as ReplicaReply;
     const end = frame.at;

@@ -149,7 +149,8 @@ export class IncomingStream {
       this.#cutOff('a second handshake');
       return;
     }
-    const { env, arrivedMs, layout } = this.#deps;
+    const { env, arrivedMs, layout, clock } = this.#deps;
+    clock?.raiseFence(request.fence ?? 0);
     const receivedMs = env.clock.monotonicMs();
     const frame: ReceivedFrame = {
       receivedMs,
@@ -261,7 +262,7 @@ export class IncomingStream {
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, message));
       return;
     }
-    const rejection = this.#deps.notServing?.(peerCalls[call.$case]);
+    const rejection = this.#deps.notServing?.(peerCalls[call.$case], call.$case);
     if (rejection !== undefined) {
       this.#reply(id, replicaError(ReplicaError_Kind.KIND_OVERLOADED, rejection));
       return;
@@ -372,7 +373,7 @@ export class IncomingStream {
       }
       this.#replyBytesWaiting -= frameBytes;
       const sent = from === 0 && taken === replies.length ? replies : replies.slice(from, taken);
-      const frame = encodeReplies(sent);
+      const frame = encodeReplies(sent, this.#deps.clock?.fence, this.#deps.diskDelayMs?.());
       this.#wan?.sentReplies(frame, sent);
       this.#send(frame);
     }

@@ -1,5 +1,6 @@
-/** The settings of a `PeerLink`, and their defaults. */
+/** The settings, dependencies and counters of a `PeerLink`. */
 
+import type { HybridClock } from '../core/causality/clocks.ts';
 import type { Hello } from '../gen/kindred/peer/v1/peer.ts';
 import type { DialerDependencies, DialerOptions, DialTarget } from './dialer.ts';
 import type { WanTrafficOf } from './wan-traffic.ts';
@@ -55,5 +56,18 @@ export interface PeerLinkDependencies extends DialerDependencies {
   readonly onRejected?: (reason: string) => void;
   /** Returns the reason to reject the peer's store, if it is outdated or was rolled back. */
   readonly checkStore?: (peer: Hello) => string | undefined;
+  /** Holds the fence, which every frame carries. See `start-window.ts`. */
+  readonly clock?: Pick<HybridClock, 'fence' | 'raiseFence'>;
   readonly wanTrafficOf?: WanTrafficOf;
 }
+
+export type LinkCounter =
+  | 'connects'
+  | 'disconnects'
+  | 'rejections'
+  | 'framesSent'
+  | 'framesReceived'
+  | 'malformedFrames'
+  | 'callsSent'
+  | 'timedOut'
+  | 'unknownReplies';

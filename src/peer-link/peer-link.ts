@@ -7,6 +7,7 @@
 
 import { assert } from '../core/assert.ts';
 import { LatencyWindow } from '../core/coordinator/latency-window.ts';
+import { PeerPace } from '../core/membership/peer-pace.ts';
 import { PeerSilence } from '../core/membership/peer-silence.ts';
 import { RenewedMap } from '../core/renewed-map.ts';
 import { Backoff } from '../env/backoff.ts';
@@ -15,7 +16,6 @@ import {
   ExchangeRequest,
   ExchangeResponse,
   type Hello,
-  type ReplicaReply,
   type TraceContext,
 } from '../gen/kindred/peer/v1/peer.ts';
 import { encodeCalls, traceBytes } from './call-frames.ts';
@@ -23,21 +23,15 @@ import type { CallOutcome, LostReason, NotSentReason } from './call-outcome.ts';
 import { incompatibility } from './compatibility.ts';
 import { Dialer, type Disconnect, type DisconnectReason } from './dialer.ts';
 import { firstOccurrences } from './hello.ts';
-import { linkDefaults, type PeerLinkDependencies, type PeerLinkOptions } from './link-options.ts';
-import { type CallBody, callBytes, peerCalls } from './peer-calls.ts';
+import {
+  type LinkCounter,
+  linkDefaults,
+  type PeerLinkDependencies,
+  type PeerLinkOptions,
+} from './link-options.ts';
+import { type CallBody, type CallName, callBytes, peerCalls } from './peer-calls.ts';
 import { type Call, remainingMs } from './pending-call.ts';
 import { type WanTraffic, wanWindowBytes } from './wan-traffic.ts';
-
-type LinkCounter =
-  | 'connects'
-  | 'disconnects'
-  | 'rejections'
-  | 'framesSent'
-  | 'framesReceived'
-  | 'malformedFrames'
-  | 'callsSent'
-  | 'timedOut'
-  | 'unknownReplies';
 
 export type LinkState =
   | { readonly kind: 'connected'; readonly peer: Hello }
@@ -61,6 +55,9 @@ export class PeerLink {
     timedOut: 0,
     unknownReplies: 0,
   };
+  readonly pace: PeerPace = new PeerPace();
+  /** The release of the last process that was connected. */
+  softwareVersion: string | undefined;
   readonly #deps: PeerLinkDependencies;
   readonly #env: Env;
   #options: PeerLinkOptions & typeof linkDefaults;
@@ -104,8 +101,8 @@ export class PeerLink {
         decode: (frame) => this.#decode(frame),
         check: (peer) => deps.checkStore?.(peer),
         opened: (peer) => this.#connected(peer),
-        received: ({ hello, replies }) => {
-          if (hello === undefined) this.#end(replies);
+        received: (response) => {
+          if (response.hello === undefined) this.#end(response);
           else this.#dialer.malformed('a second handshake response');
         },
         drained: () => this.#flush(),
@@ -209,7 +206,7 @@ export class PeerLink {
       timeoutMs,
       call: body,
       trace,
-      isRead: body.$case === 'read',
+      name: body.$case,
       bytes,
       startedMs,
       deadlineMs,
@@ -223,6 +220,19 @@ export class PeerLink {
     if (deadlineMs < this.#earliestDeadlineMs) this.#earliestDeadlineMs = deadlineMs;
     this.#watchDeadlines(startedMs);
     this.#planFlush();
+  }
+
+  /** Sends a call that the peer rejects without doing any work. Any reply shows that the peer is responsive. */
+  probe(): void {
+    const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };
+    this.call({ $case: 'find', value: nothing }, this.#options.silentMsMax, () => {});
+  }
+
+  /** Times out all pending calls of one kind now. */
+  timeOut(name: CallName): void {
+    for (const call of this.#calls.values()) if (call.name === name) call.deadlineMs = 0;
+    this.#earliestDeadlineMs = 0;
+    this.#expire();
   }
 
   #rejectionOf(bytes: number): NotSentReason | undefined {
@@ -289,7 +299,8 @@ export class PeerLink {
       this.#queuedBytes -= frameBytes;
       this.counters.callsSent += calls.length;
       this.#silence.sent(nowMs);
-      const frame = encodeCalls(placedBy, calls);
+      this.pace.sent(nowMs);
+      const frame = encodeCalls(placedBy, calls, this.#deps.clock?.fence);
       this.#wan?.sentCalls(frame, calls);
       for (const call of calls) call.call = undefined;
       this.counters.framesSent++;
@@ -309,8 +320,10 @@ export class PeerLink {
   }
 
   /** Completes the calls that these replies belong to. */
-  #end(replies: readonly ReplicaReply[]): void {
+  #end({ replies, fence = 0, diskDelayMs }: ExchangeResponse): void {
     const nowMs = this.#env.clock.monotonicMs();
+    this.#deps.clock?.raiseFence(fence);
+    this.pace.heard(nowMs, this.#calls.size > replies.length, diskDelayMs);
     this.#silence.heard(nowMs, this.#calls.size > 0);
     for (const { id, reply } of replies) {
       const call = this.#calls.get(id);
@@ -325,7 +338,7 @@ export class PeerLink {
         call.callback({ kind: 'lost', reason: 'malformed' });
         continue;
       }
-      if (call.isRead) this.#latency.add(nowMs - call.startedMs, nowMs);
+      if (call.name === 'read') this.#latency.add(nowMs - call.startedMs, nowMs);
       if (reply.$case === 'error') this.#noteMapVersion(reply.value.layoutVersion);
       call.callback({ kind: 'reply', reply });
     }
@@ -384,11 +397,8 @@ export class PeerLink {
     if (!this.connected) return;
     const nowMs = this.#env.clock.monotonicMs();
     const verdict = this.#silence.check(nowMs, { isAwaited: this.#calls.size > 0, hasStalled });
-    if (verdict.kind === 'probe') {
-      const nothing = { key: new Uint8Array(), requestId: new Uint8Array() };
-      // Ignore the result, because any reply shows that the peer is responsive.
-      this.call({ $case: 'find', value: nothing }, this.#options.silentMsMax, () => {});
-    } else if (verdict.kind === 'silent') {
+    if (verdict.kind === 'probe') this.probe();
+    else if (verdict.kind === 'silent') {
       const message = `no response from ${this.#dialer.address} for ${Math.round(verdict.silentMs)} ms`;
       this.#dialer.disconnect({ reason: 'silent', message });
     }
@@ -399,6 +409,7 @@ export class PeerLink {
   #connected(peer: Hello): void {
     this.#handshakeMs = this.#env.clock.monotonicMs() - this.#dialedMs;
     this.counters.connects++;
+    this.softwareVersion = peer.softwareVersion;
     this.#wan = this.#deps.wanTrafficOf?.(this.#options.peer);
     if (this.#wan !== undefined) this.#dialer.widen(wanWindowBytes);
     this.#notify({ kind: 'connected', peer });
@@ -413,6 +424,7 @@ export class PeerLink {
       if (this.#isNewRejection(message)) this.#deps.onRejected?.(message);
     }
     this.#silence.heard(this.#env.clock.monotonicMs(), false);
+    this.pace.heard(this.#env.clock.monotonicMs(), false);
     // Report the disconnect before failing the calls, so that their coordinators don't choose this peer again.
     this.#notify({ kind: 'disconnected', reason, message });
     this.#endAll('not-connected', reason === 'malformed' ? 'malformed' : 'reset');

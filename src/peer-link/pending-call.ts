@@ -2,7 +2,7 @@
 
 import type { TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import type { CallOutcome } from './call-outcome.ts';
-import type { CallBody } from './peer-calls.ts';
+import type { CallBody, CallName } from './peer-calls.ts';
 
 export interface Call {
   readonly id: number;
@@ -11,10 +11,10 @@ export interface Call {
   /** The call's body. It's cleared once the call is sent, so that payloads don't stay in memory while a peer is slow. */
   call: CallBody | undefined;
   readonly trace: TraceContext | undefined;
-  readonly isRead: boolean;
+  readonly name: CallName;
   readonly bytes: number;
   readonly startedMs: number;
-  readonly deadlineMs: number;
+  deadlineMs: number;
   /** The version of the cluster map that was used to route the call. */
   readonly placedBy: number;
   readonly callback: (outcome: CallOutcome) => void;

@@ -1,5 +1,6 @@
 /** The types for serving peer calls: handlers, call contexts and limits. */
 
+import type { HybridClock } from '../core/causality/clocks.ts';
 import type { Hello, TraceContext } from '../gen/kindred/peer/v1/peer.ts';
 import type { Span } from '../observe/tracing/span.ts';
 import type { AcceptorDependencies, AcceptorOptions } from './acceptor.ts';
@@ -87,12 +88,16 @@ export interface PeerServerDependencies extends AcceptorDependencies {
   readonly arrivedMs?: () => number;
   readonly handlers: PeerCallHandlers;
   /** Returns the reason that this node can't serve the call yet, or `undefined` if it can. */
-  readonly notServing?: (call: { readonly needsJoined: boolean }) => string | undefined;
+  readonly notServing?: (call: { readonly needsJoined: boolean }, name: CallName) => string | undefined;
   /** Returns the code of a storage error, or `undefined` for any other error. */
   readonly storageFailure?: (error: unknown) => string | undefined;
   /** Called with handler errors that indicate a bug. The peer learns only that the call failed. */
   readonly onUnexpected?: (error: unknown) => void;
   readonly layout: ServedLayout;
+  /** Holds the fence, which every frame carries. See `start-window.ts`. */
+  readonly clock?: Pick<HybridClock, 'fence' | 'raiseFence'>;
+  /** Returns the value for `ExchangeResponse.disk_delay_ms`. */
+  readonly diskDelayMs?: () => number;
   readonly wanTrafficOf?: WanTrafficOf;
   /** Called for a caller whose map is newer than this node's. */
   readonly onNewerMap?: (node: string) => void;
@@ -112,3 +117,12 @@ export interface ServingLimits {
 }
 
 export type PeerServerOptions = AcceptorOptions & Partial<ServingLimits>;
+
+/** The calls that a node rejects while its disk's queue is full. */
+export const storingCalls: ReadonlySet<CallName> = new Set<CallName>([
+  'merge',
+  'relay',
+  'keepHint',
+  'askOwner',
+  'forwarded',
+]);

@@ -2,11 +2,12 @@
 
 import { valueFilesFormat } from '../core/format-numbers.ts';
 import { bucketNameOf } from '../core/layout/record-key.ts';
+import type { DiskLoad } from '../core/slowness.ts';
 import { crc32 } from '../env/crc32.ts';
 import type { Env } from '../env/env.ts';
 import { type Quarantine, quarantineDirectory } from './data-directory/quarantine.ts';
 import type { EngineError, EngineKind, EngineMemory, OpenEngine, StorageEngine } from './engine.ts';
-import { type CommittedBatch, GroupCommit } from './engines/group-commit.ts';
+import { type CommittedBatch, GroupCommit, type GroupCommitOptions } from './engines/group-commit.ts';
 import { ExchangeStore } from './stores/exchange-store.ts';
 import { hintPrefix, recordKeyOfHint } from './stores/hint-format.ts';
 import { type HintStore, openHintStore } from './stores/hint-store.ts';
@@ -38,6 +39,7 @@ export interface DataStoreOptions extends IdentityOptions {
   readonly integrityCheck: 'full' | 'quick';
   readonly memory?: EngineMemory;
   readonly hintBytesMax: number;
+  readonly commit?: Partial<GroupCommitOptions>;
 }
 
 export interface DataStore {
@@ -58,6 +60,7 @@ export interface DataStore {
   /** The first write error. Once it is set, no further write is stored or acknowledged. */
   readonly failure: EngineError | undefined;
   readonly queuedBytes: number;
+  readonly load: DiskLoad;
   onFailure(listener: (error: EngineError) => void): void;
   /** Resolves when all previously queued operations are written, but not necessarily fsynced. Rejects with EngineError. */
   written(): Promise<void>;
@@ -122,7 +125,7 @@ async function openStores(
   quarantinedAt: string | undefined,
 ): Promise<DataStore> {
   // All stores share one queue, so that the writes of one tick share an fsync.
-  const commit = new GroupCommit({ engine, env, observe: dependencies.onCommit });
+  const commit = new GroupCommit({ engine, env, observe: dependencies.onCommit }, options.commit);
   const shared = { engine, crc32, env, commit };
   const hasForgotten = (): Promise<boolean> => hasForgottenPromises(engine, crc32);
   const identity = await openIdentityStore(shared, { ...options, hasForgotten });
@@ -161,6 +164,7 @@ async function openStores(
     get queuedBytes() {
       return commit.queuedBytes;
     },
+    load: commit,
     written: () => commit.written(),
     flush: () => commit.flush(),
     async purgeValues(buckets, signal) {

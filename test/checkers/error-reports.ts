@@ -56,6 +56,7 @@ const reason = {
   storageFailed: 24,
   retryUnsafe: 25,
   notReady: 28,
+  lateWrite: 40,
 } as const;
 
 type Outcome = 'not-applied' | 'unknown' | 'read';
@@ -80,6 +81,7 @@ const table: readonly Row[] = [
   row(code.notFound, reason.bucketUnknown, 'not-applied', 'read'),
   row(code.unavailable, reason.notEnoughReplicas, 'not-applied', 'read'),
   row(code.unavailable, reason.nodeDraining, 'not-applied', 'read'),
+  row(code.unavailable, reason.lateWrite, 'not-applied'),
   row(code.unavailable, reason.storageFailed, 'not-applied', 'read'),
   row(code.unavailable, reason.contextNotReached, 'not-applied', 'read'),
   row(code.resourceExhausted, reason.nodeOverloaded, 'not-applied', 'read'),

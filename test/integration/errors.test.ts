@@ -396,6 +396,15 @@ test("errors for a counter's expired or unknown writer", async () => {
   }
 });
 
+test('error for a write that misses its start deadline', async () => {
+  const [n1] = await start(1);
+  await fails((options) => n1.clients.keyValue.put({ key, value, options: { startByMicros: 1 } }, options), {
+    code: 'UNAVAILABLE',
+    reason: 'LATE_WRITE',
+    outcome: 'NOT_APPLIED',
+  });
+});
+
 test('the tests above produced every error reason', () => {
   const reasons = Object.values(ErrorReason)
     // CONTENTION requires a node to lose leadership between two messages. key-coordinator.test.ts covers it.

@@ -21,7 +21,7 @@ import { DiagnosticServiceDefinition } from '../../src/gen/kindred/v1/diagnostic
 import { ExportServiceDefinition } from '../../src/gen/kindred/v1/export.ts';
 import { KeyValueServiceDefinition } from '../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../src/gen/kindred/v1/operation.ts';
-import { TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
+import { ProbeServiceDefinition, TopologyServiceDefinition } from '../../src/gen/kindred/v1/topology.ts';
 import { WatchServiceDefinition } from '../../src/gen/kindred/v1/watch.ts';
 import { type LocalNode, type LocalNodes, startLocalNodes } from '../support/clusters/local-nodes.ts';
 
@@ -84,6 +84,7 @@ const methods: Readonly<Record<string, readonly [takes: string, request?: object
   'AccessService/GetAccess': ['administer'],
   'AccessService/ChangeAccess': ['administer'],
   'AccessService/WhoAmI': ['nothing'],
+  'ProbeService/Probe': ['nothing'],
   'Health/Check': ['nothing'],
   'Health/Watch': ['nothing'],
 };
@@ -98,6 +99,7 @@ const definitions = [
   AccessServiceDefinition,
   ExportServiceDefinition,
   WatchServiceDefinition,
+  ProbeServiceDefinition,
   HealthDefinition,
 ];
 

@@ -15,6 +15,7 @@ import {
   tokenOf,
   tokenText,
 } from '../../core/layout/token.ts';
+import type { SlowCause } from '../../core/slowness.ts';
 import { sleep } from '../../env/async.ts';
 import type { Timers } from '../../env/env.ts';
 import {
@@ -22,6 +23,7 @@ import {
   type Node,
   NodeState,
   type RegionStatus,
+  SlowCause as SlowCauseMessage,
   type Topology,
   TopologyServiceDefinition,
   type WatchTopologyResponse,
@@ -44,6 +46,7 @@ export interface NodeView {
   /** How far the node's clock is ahead of the local clock, if known. */
   readonly clockAheadMs: number | undefined;
   readonly softwareVersion: string | undefined;
+  readonly slowCause?: SlowCause | undefined;
   /** When the node came up, in microseconds since the Unix epoch, or `undefined` if it is not up. */
   readonly upSinceMicros: number | undefined;
 }
@@ -78,6 +81,11 @@ const states: Readonly<Record<NodeView['state'], NodeState>> = {
   up: NodeState.NODE_STATE_UP,
   suspect: NodeState.NODE_STATE_SUSPECT,
   failed: NodeState.NODE_STATE_FAILED,
+};
+
+const slowCauses: Readonly<Record<SlowCause, SlowCauseMessage>> = {
+  disk: SlowCauseMessage.SLOW_CAUSE_DISK,
+  unresponsive: SlowCauseMessage.SLOW_CAUSE_UNRESPONSIVE,
 };
 
 export function nodeStateMessage(state: NodeView['state']): NodeState {
@@ -194,8 +202,8 @@ async function watchTopology(
       const topology = topologyMessage(dependencies, includeTokens);
       // Compare without phi and the heartbeat age, because they change constantly.
       const now = topology.nodes.map(
-        ({ id, address, peerAddress, datacenter, state, incarnation, version }) =>
-          [id, address, peerAddress, datacenter, state, incarnation, version].join(' '),
+        ({ id, address, peerAddress, datacenter, state, incarnation, version, slowCause }) =>
+          [id, address, peerAddress, datacenter, state, incarnation, version, slowCause].join(' '),
       );
       if (now.join() === shown) continue;
       shown = now.join();
@@ -241,6 +249,7 @@ export function nodeMessage(id: NodeId, dependencies: TopologyDependencies, incl
     peerAddress: addresses.peer,
     consoleUrl: addresses.consoleUrl,
     phi: view.phi,
+    slowCause: view.slowCause && slowCauses[view.slowCause],
     lastHeartbeatAgo:
       view.lastHeartbeatAgoMs === undefined ? undefined : durationOfMs(view.lastHeartbeatAgoMs),
     stateReason: view.reason,

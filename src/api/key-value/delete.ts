@@ -29,6 +29,7 @@ export const deletion: ClientOperation<'delete'> = {
       causality: causalityOf(request.causality, key.bucket, key.recordKey, node.tokens),
       expiry: { kind: 'never' },
       requestId: requestIdOf(options?.requestId, 'options.request_id'),
+      startByMicros: options?.startByMicros,
       ...(keepsLater === true && { keepsLater }),
     } as const;
     const result = await node.coordination.write(run.write(key, intent, options));

@@ -18,7 +18,7 @@ import type { ClientIntent } from '../../core/causality/coordinated-update.ts';
 import { contextOf } from '../../core/causality/record.ts';
 import type { ContextTokens } from '../../core/causality/record-codec.ts';
 import { inRegion, type Strength } from '../../core/coordinator/consistency-level.ts';
-import { OperationError } from '../../core/coordinator/failure.ts';
+import { OperationError, prefixed } from '../../core/coordinator/failure.ts';
 import type { Bucket } from '../../core/layout/bucket.ts';
 import { bucketNameLengthMax, groupLengthMax } from '../../core/layout/record-key.ts';
 import type { KeyRequest } from '../../core/linearizable/key-request.ts';
@@ -51,6 +51,7 @@ import { type NamedKey, namedKey } from './named-key.ts';
 import { type EndedOperation, endOperationSpan } from './operation-span.ts';
 import { durabilityOf, fallbackOf, handoffOf, strengthOf, strengthText } from './request-options.ts';
 import { storedLimits, transferId } from './stored-limits.ts';
+import { WriteStart, type WriteStartDependencies } from './write-start.ts';
 
 type Methods = KeyValueServiceDefinition['methods'];
 
@@ -103,9 +104,9 @@ export interface Circumstances {
    */
   readonly fieldPrefix: string;
   /**
-   * The client's call, used for hot spot sampling. It is `undefined` for a forwarded request, which the forwarding node samples.
+   * The client's call, used for hot spot sampling and to notice a cancellation. It is `undefined` for a forwarded request, which the forwarding node samples.
    */
-  readonly call?: Pick<Call, 'address'> | undefined;
+  readonly call?: Pick<Call, 'address' | 'cancelled'> | undefined;
   /** The span of the call that delivered the request, if it is sampled. */
   readonly span?: Span | undefined;
 }
@@ -125,7 +126,7 @@ export function fromThisNode(deadlineMs: number): Circumstances {
   return { caller: client, deadlineMs, isRetry: false, fieldPrefix: '' };
 }
 
-export interface OperationDependencies {
+export interface OperationDependencies extends WriteStartDependencies {
   readonly env: Env;
   readonly coordination: Coordination;
   /** The counterpart of `coordination` for linearizable buckets. */
@@ -154,6 +155,7 @@ export interface OperationDependencies {
     | 'siblingsPerRead'
     | 'valueBytes'
     | 'replayedWrites'
+    | 'lateWrites'
     | 'writeOutcomeUnknown'
   >;
   readonly reportIncident: ReportIncident;
@@ -310,6 +312,7 @@ export class OperationRun<Name extends OperationName> {
       handoff: handoffOf(options?.handoff ?? 0, bucket),
       deadlineMs,
       encodeForwarded: () => encodeOperation(this.#operation.name, this.#request),
+      gate: this.#gate(),
       forwardedUnder: caller.kind === 'client' ? undefined : caller.placedBy,
       span: this.span,
     };
@@ -328,9 +331,15 @@ export class OperationRun<Name extends OperationName> {
       request,
       deadlineMs,
       encodeForwarded: () => this.encodeWithRetryFlag(),
+      gate: this.#operation.kind === 'write' ? this.#gate() : undefined,
       passedOn: caller.kind === 'client' ? undefined : caller.leads,
       span: this.span,
     };
+  }
+
+  #gate(): WriteStart {
+    const { options } = this.#request as { readonly options?: WriteOptions | undefined };
+    return new WriteStart(this.node, this.how, this.#startedMs, options);
   }
 
   /** Throws if the deadline has already passed, so that the operation never starts. */
@@ -377,6 +386,7 @@ export class OperationRun<Name extends OperationName> {
     };
     const item = itemStatusOfError(prefixed(error, this.how.fieldPrefix), attempt, reportIncident);
     this.#ended(codeText(item.code), reasonText(item.detail?.reason ?? 0));
+    if (error instanceof OperationError && error.failure.kind === 'late') metrics.lateWrites.add();
     if (isOutcomeUnknown(item)) metrics.writeOutcomeUnknown.add();
     if (this.span !== undefined) endOperationSpan(this.span, this.#description, { failure: item });
     return item;
@@ -443,14 +453,6 @@ export function decodeResult<Name extends OperationName>(name: Name, bytes: Uint
   if (result?.$case !== name)
     throw new Error(`unexpected response to a forwarded ${name}: ${result?.$case ?? 'nothing'}`);
   return result.value as ResponseOf<Name>;
-}
-
-/** Prepends the batch item's path to the field that the error names. */
-function prefixed(error: unknown, prefix: string): unknown {
-  if (prefix === '' || !(error instanceof OperationError) || error.failure.kind !== 'invalid') return error;
-  const { field } = error.failure;
-  const full = prefix.endsWith('.') ? prefix + field : field.replace(/^key\b/, prefix);
-  return new OperationError({ ...error.failure, field: full });
 }
 
 export function hasRequestId(request: { readonly options?: object | undefined }): boolean {

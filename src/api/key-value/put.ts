@@ -24,6 +24,7 @@ export const put: ClientOperation<'put'> = {
       causality: causalityOf(request.causality, bucket, recordKey, node.tokens),
       expiry: expiryOf(request.expiry, bucket, node.env.clock.wallMicros()),
       requestId: requestIdOf(options?.requestId, 'options.request_id'),
+      startByMicros: options?.startByMicros,
     };
     const result = await node.coordination.write(run.write(key, intent, options));
     if (result.kind === 'forwarded') return run.forwarded(result);

@@ -100,6 +100,7 @@ export const touch: ClientOperation<'touch'> = {
               causality: { kind: 'context', context: context ?? seen, exact: true },
               expiry,
               requestId,
+              startByMicros: options?.startByMicros,
             };
       let result: WriteResult;
       try {

@@ -252,6 +252,7 @@ export class HybridClock {
   readonly #wallMicros: () => number;
   readonly #aheadMax: number;
   #last: number;
+  #fence = 0;
 
   /** `startAt` is the persisted high watermark, which keeps timestamps unique if the wall clock moves back during a restart. */
   constructor(wallMicros: () => number, startAt: number, aheadMax: number = aheadMicrosMax) {
@@ -284,6 +285,18 @@ export class HybridClock {
     const later = Math.min(after + 1, timeMicrosMax);
     if (after - this.#wallMicros() <= this.#aheadMax) this.#last = later;
     return later;
+  }
+
+  /** The latest start deadline that is known to have passed somewhere in the cluster, or 0. See `start-window.ts`. */
+  get fence(): number {
+    return this.#fence;
+  }
+
+  /** The fence rises even if it is too far ahead for the clock to adopt, because this node's clocks may have stopped for hours. */
+  raiseFence(micros: number): void {
+    if (micros <= this.#fence) return;
+    this.#fence = micros;
+    this.observe(micros);
   }
 
   /** Adopts a peer's time, or returns false if it is too far ahead. */

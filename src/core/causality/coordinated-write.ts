@@ -64,6 +64,8 @@ export interface WriteIntent {
   readonly requestId: Uint8Array | undefined;
   /** In a last-write-wins bucket, backdates the write to just after the context's timestamp, so that any newer write wins. */
   readonly keepsLater?: boolean;
+  /** The upper bound on the version's timestamp. See `start-window.ts`. */
+  readonly startByMicros?: number | undefined;
 }
 
 /** One update in a batched record write. */
@@ -116,6 +118,7 @@ export type WriteDecision =
         | 'type-mismatch'
         | 'too-many-members'
         | 'request-id-reused'
+        | 'late'
         | 'context-not-reached';
     };
 
@@ -133,7 +136,7 @@ export interface WriteRules {
   readonly hasQuorum?: boolean;
   /** True if keys in this cluster may hold CRDTs. */
   readonly hasStates?: boolean;
-  /** See `HybridClock.tick`. Called at most once, and only for an accepted write. */
+  /** See `HybridClock.tick`. Called at most once, and only for a write that is accepted or late. */
   tick(after: number): number;
 }
 
@@ -209,6 +212,7 @@ export function decideWrite(
   const dot: Dot = { replica: actor.replica, epoch: actor.epoch, counter };
   const isDatedBack = lastWriteWins && intent.keepsLater === true;
   const writtenAt = isDatedBack ? seen.writtenAt + 1 : rules.tick(latestWrittenAt(seen, local));
+  if (writtenAt > (intent.startByMicros ?? writtenAt)) return { kind: 'refused', why: 'late' };
   const version: Version = {
     dot,
     clock: seen.clock,

@@ -101,6 +101,8 @@ export type Failure =
   | { readonly kind: 'bucket-full'; readonly bucket: string }
   | { readonly kind: 'overloaded'; readonly retryAfterMs: number; readonly problem: string }
   | { readonly kind: 'draining' }
+  /** The client may have abandoned this attempt at a write, so the attempt did nothing. */
+  | { readonly kind: 'late' }
   | { readonly kind: 'unauthenticated'; readonly problem: string }
   /** `permission` is the missing permission, such as `write:carts`. */
   | { readonly kind: 'permission-denied'; readonly identity: string; readonly permission: string }
@@ -136,6 +138,14 @@ export type Failure =
   /** The client canceled, or its deadline passed before the operation started. */
   | { readonly kind: 'expired'; readonly outcome: WriteOutcome };
 
+/** Tells whether a write's caller still wants it. */
+export interface StartGate {
+  /** Returns the reason why the write must not start. Call it in the same synchronous step that starts the write. */
+  obstacle(): Failure | undefined;
+  /** Fences off the attempt and returns true if its start deadline has passed. The client can then resend it safely. */
+  abandon(): boolean;
+}
+
 export class OperationError extends Error {
   override readonly name = 'OperationError';
   readonly failure: Failure;
@@ -152,6 +162,14 @@ export function invalid(
   reason: InvalidReason = 'invalid-request',
 ): OperationError {
   return new OperationError({ kind: 'invalid', reason, field, problem });
+}
+
+/** Prepends the batch item's path to the field that the error names. */
+export function prefixed(error: unknown, prefix: string): unknown {
+  if (prefix === '' || !(error instanceof OperationError) || error.failure.kind !== 'invalid') return error;
+  const { field } = error.failure;
+  const full = prefix.endsWith('.') ? prefix + field : field.replace(/^key\b/, prefix);
+  return new OperationError({ ...error.failure, field: full });
 }
 
 export function tooLarge(field: string, got: number, limit: number, unit = 'bytes'): OperationError {

@@ -12,9 +12,8 @@
 
 import { assert } from '../assert.ts';
 import { emptyClock } from '../causality/clocks.ts';
-import { type CausalContext, clockReaches, mergeRecords, type VersionedRecord } from '../causality/record.ts';
+import { clockReaches, mergeRecords, type VersionedRecord } from '../causality/record.ts';
 import type { NodeId } from '../identity.ts';
-import type { ConflictPolicy } from '../layout/bucket.ts';
 import {
   allBits,
   bitsOfGroups,
@@ -25,6 +24,7 @@ import {
   replicasMax,
 } from './consistency-level.ts';
 import { type ReplicaFailure, type ReplicaFailureReason, type Shortfall, shortfallOf } from './failure.ts';
+import type { ReadCoreOptions } from './read-options.ts';
 
 /** A hash of a record's bytes. Equal digests mean equal records, and `absentDigest` means no record. */
 export type Digest = string;
@@ -38,24 +38,6 @@ export type ReadStep =
   | { readonly kind: 'answer'; readonly record: VersionedRecord | undefined }
   | { readonly kind: 'unmet' }
   | { readonly kind: 'context-not-reached' };
-
-export interface ReadCoreOptions {
-  /** The replicas that are up, in order of preference. No other node is queried. */
-  readonly candidates: readonly NodeId[];
-  /** The number of responses required from each replica set. A replica that reports having no record still counts. */
-  readonly groups: readonly ResponseGroup[];
-  /** Whether to repair before responding. True at QUORUM and above. */
-  readonly blockingRepair: boolean;
-  /** A context that the result must cover. */
-  readonly minContext: CausalContext | undefined;
-  readonly policy: ConflictPolicy;
-  readonly digestOf: (record: VersionedRecord) => Digest;
-  /**
-   * The intact replicas that must respond before a corrupt record is replaced. If this option is `undefined`,
-   * a corrupt record is never replaced.
-   */
-  readonly restoreFrom: readonly ResponseGroup[] | undefined;
-}
 
 const none: readonly never[] = [];
 
@@ -101,6 +83,7 @@ export class ReadCore {
    * inside.
    */
   #isWidened = false;
+  #isHedged = false;
 
   constructor(options: ReadCoreOptions) {
     this.#options = options;
@@ -207,6 +190,7 @@ export class ReadCore {
 
   /** Queries one extra replica because a response is slow. */
   hedge(): ReadStep {
+    this.#isHedged = true;
     const spareBits = this.#memberBits & ~this.#askedBits;
     // An extra response from one region can't make up for a slow replica in another.
     let neededBits = 0;
@@ -240,7 +224,7 @@ export class ReadCore {
       this.#fetchingBits |= bits;
       return { kind: 'ask', records: fetch, digests: [] };
     }
-    if (this.#fetchingBits !== 0) return { kind: 'wait' };
+    if (this.#fetchingBits !== 0 && !this.#canSkipFetch()) return { kind: 'wait' };
 
     const merged = this.#merge();
     const { minContext } = this.#options;
@@ -339,6 +323,15 @@ export class ReadCore {
     }
     // Waiting can't deadlock: each replica that responded already has the merged record, is being repaired, or has failed.
     return this.#isMetBy(holderBits) ? { kind: 'answer', record } : { kind: 'wait' };
+  }
+
+  /** Returns true if the full records that have arrived meet the level, which can happen after a hedge. */
+  #canSkipFetch(): boolean {
+    // A restore counts every replica that has responded, so it needs all their records.
+    if (!this.#isHedged || this.#options.restoreFrom !== undefined) return false;
+    let fullBits = 0;
+    for (const [node, { full }] of this.#responses) if (full) fullBits |= this.#bitOf(node);
+    return this.#isMetBy(fullBits);
   }
 
   /** Returns one replica for each digest that matches none of the records received so far. */

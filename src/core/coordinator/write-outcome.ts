@@ -137,6 +137,8 @@ function failureOfRejection(
     }
     case 'context-not-reached':
       return { kind: why, required: 1, alive: 1, answered: 1, failures: [] };
+    case 'late':
+      return { kind: why };
     case 'bucket-full':
       return { kind: why, bucket: bucket.name };
     case 'record-too-large': {

@@ -9,7 +9,7 @@ import type { Foundation } from '../foundation.ts';
 import type { ReplicaParts } from './wire-replica.ts';
 
 export function wireKeyValue(
-  { env, metrics, layout, admission, access, tracer }: Foundation,
+  { env, metrics, layout, admission, access, tracer, background }: Foundation,
   parts: Pick<KeyValueDependencies, 'keyOperations' | 'tokens' | 'scans' | 'hotSpots' | 'reportIncident'> & {
     readonly replica: ReplicaParts;
     readonly coordinator: Coordinator;
@@ -23,6 +23,8 @@ export function wireKeyValue(
     {
       ...node,
       tracer,
+      hybridClock: replica.clock,
+      arrivedMs: () => background.arrivedMs,
       dataTypes,
       groups,
       storedBytes,

@@ -65,6 +65,7 @@ export function wirePeers(
       }),
       ...approversOf(identity, layout),
       wanTrafficOf: wanTrafficOf(layout, foundation.metrics.wan),
+      disk: store.load,
       arrivedMs: () => background.arrivedMs,
       storedMark: () => identity.storedMark,
       onMismatch: (caller) => void followMissedMap(foundation, store, caller, onNewerMap),
@@ -74,6 +75,7 @@ export function wirePeers(
     },
     config,
   );
+  background.onMeasurement((nowMs) => peers.slow.sample(nowMs));
   const formats = new FormatAgreement(
     {
       log,

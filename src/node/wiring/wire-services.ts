@@ -5,6 +5,7 @@ import type { HealthSource } from '../../api/admin/cluster-health.ts';
 import { clusterService } from '../../api/admin/cluster-service.ts';
 import { diagnosticService, type NodeSnapshot } from '../../api/admin/diagnostic-service.ts';
 import { operationService } from '../../api/admin/operation-service.ts';
+import { probeService } from '../../api/admin/probe-service.ts';
 import { topologyService } from '../../api/admin/topology-service.ts';
 import { RevisionAdvance } from '../../api/linearizable/revision-advance.ts';
 import { exportService } from '../../api/transfer/export-service.ts';
@@ -60,6 +61,7 @@ export function wireServices(
       },
       config.limits,
     ),
+    probeService(() => parts.peers.offeredMicros),
     bucketService(buckets),
     clusterService({ administration, sizeLimits: { ...config.limits, ...config.peers }, layout }),
     accessService({ clock: env.clock, administration, layout }),

@@ -183,7 +183,7 @@ export async function wireNode(
 
 function localReplicaOf(
   { env, log, layout }: Foundation,
-  { records, emptyStore }: ReplicaParts,
+  { records, emptyStore, store }: ReplicaParts,
 ): LocalReplica {
   return new LocalReplica(layout.self.id, {
     records,
@@ -191,6 +191,7 @@ function localReplicaOf(
     timers: env.timers,
     onUnexpected: (error) => log.error({ error }, 'a replica call failed unexpectedly'),
     isSyncing: emptyStore.rejectsKey,
+    disk: store.load,
   });
 }
 

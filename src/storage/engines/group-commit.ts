@@ -2,10 +2,11 @@
  * Group commit (DeWitt et al., SIGMOD 1984): the operations queued while one batch is being written form the next batch. Each
  * engine has one queue, so records, hints and the identity share an fsync. Batches are written one at a time, in call order.
  *
- * The queue needs no limit, because each entry belongs to a request and the node limits incoming requests. Leaders of linearizable
- * keys don't wait for their own disk, so they step down if `queuedBytes` grows too large.
+ * While the disk keeps up, the limits on incoming requests bound the queue. If the disk hangs, requests finish without it, so callers
+ * check `isBacklogged` before they start a write. `write` can't refuse an operation, because its caller has already built on it.
  */
 
+import { type DiskLoad, diskDelayMs } from '../../core/slowness.ts';
 import { yieldToEventLoop } from '../../env/async.ts';
 import type { Env } from '../../env/env.ts';
 import { EngineError, type EngineOperation, type KeyRange, type StorageEngine } from '../engine.ts';
@@ -25,9 +26,19 @@ export interface GroupCommitOptions {
   readonly batchOperationsMax: number;
   /** A batch is closed once it reaches this size. A single larger operation is still accepted. */
   readonly batchBytesMax: number;
+  /** The memory that the queue may use once the disk has fallen behind. */
+  readonly backlogBytesMax: number;
 }
 
-const defaults: GroupCommitOptions = { batchOperationsMax: 1024, batchBytesMax: 8 * 2 ** 20 };
+const defaults: GroupCommitOptions = {
+  batchOperationsMax: 1024,
+  batchBytesMax: 8 * 2 ** 20,
+  backlogBytesMax: 64 * 2 ** 20,
+};
+/** The approximate memory that a waiting operation holds in addition to its key and value. */
+const operationBytes = 1024;
+/** A queue that is written within this time is a burst, not a backlog. */
+const backlogMs = 1_000;
 
 class Batch {
   readonly operations: EngineOperation[] = [];
@@ -35,10 +46,11 @@ class Batch {
   sync = false;
   /** The total size of the keys and values. */
   bytes = 0;
+  openedMs = 0;
   readonly done: PromiseWithResolvers<void> = Promise.withResolvers();
 }
 
-export class GroupCommit {
+export class GroupCommit implements DiskLoad {
   readonly #engine: StorageEngine;
   readonly #env: Env;
   readonly #observe: ((batch: CommittedBatch) => void) | undefined;
@@ -47,6 +59,11 @@ export class GroupCommit {
   /** Only the last batch accepts new operations. */
   #queue: Batch[] = [];
   #queuedBytes = 0;
+  #queuedOperations = 0;
+  #running: Batch | undefined;
+  #runningSinceMs = 0;
+  #lastSyncMs = 0;
+  #previousSyncMs = 0;
   /** The completion promise of the most recently queued batch. It may already have resolved. */
   #lastDone: Promise<void> | undefined;
   /**
@@ -85,6 +102,21 @@ export class GroupCommit {
     return this.#queuedBytes;
   }
 
+  get delayMs(): number {
+    const runningMs = this.#running === undefined ? 0 : this.#env.clock.monotonicMs() - this.#runningSinceMs;
+    return diskDelayMs(this.#previousSyncMs, this.#lastSyncMs, runningMs);
+  }
+
+  get pendingMs(): number {
+    const oldest = this.#running ?? this.#queue[0];
+    return oldest === undefined ? 0 : this.#env.clock.monotonicMs() - oldest.openedMs;
+  }
+
+  get isBacklogged(): boolean {
+    const bytes = this.#queuedBytes + this.#queuedOperations * operationBytes;
+    return bytes > this.#options.backlogBytesMax && this.pendingMs >= backlogMs;
+  }
+
   /** Calls `listener` when the first write fails, or immediately if one already has. */
   onFailure(listener: (error: EngineError) => void): void {
     if (this.#failure === undefined) this.#failureListeners.push(listener);
@@ -119,6 +151,7 @@ export class GroupCommit {
     batch.bytes += bytes;
     if (sync) batch.sync = true;
     this.#queuedBytes += bytes;
+    this.#queuedOperations++;
     if (!this.#busy) {
       this.#busy = true;
       // Wait for the end of the tick, so that all of its writes share the batch.
@@ -152,6 +185,7 @@ export class GroupCommit {
     )
       return last;
     const batch = new Batch();
+    batch.openedMs = this.#env.clock.monotonicMs();
     this.#queue.push(batch);
     this.#lastDone = batch.done.promise;
     return batch;
@@ -228,18 +262,24 @@ export class GroupCommit {
       if (batch === undefined) break;
       const { operations, bytes, sync, done } = batch;
       this.#queuedBytes -= bytes;
-      const start = this.#env.clock.monotonicMs();
+      this.#queuedOperations -= operations.length;
+      this.#running = batch;
+      this.#runningSinceMs = this.#env.clock.monotonicMs();
       try {
         await this.#engine.write(operations, { sync });
       } catch (cause) {
         this.#fail(engineError(cause, 'writing to', 'the store'), [batch]);
         break;
       }
-      const seconds = (this.#env.clock.monotonicMs() - start) / 1000;
-      if (!sync) this.#unsynced++;
+      const tookMs = this.#env.clock.monotonicMs() - this.#runningSinceMs;
+      if (sync) {
+        this.#previousSyncMs = this.#lastSyncMs;
+        this.#lastSyncMs = tookMs;
+      } else this.#unsynced++;
       done.resolve();
-      this.#observe?.({ operations: operations.length, bytes, sync, seconds });
+      this.#observe?.({ operations: operations.length, bytes, sync, seconds: tookMs / 1000 });
     }
+    this.#running = undefined;
     this.#busy = false;
   }
 
@@ -255,6 +295,7 @@ export class GroupCommit {
     const rejected = [...batches, ...this.#queue];
     this.#queue = [];
     this.#queuedBytes = 0;
+    this.#queuedOperations = 0;
     for (const { done } of rejected) done.reject(error);
   }
 }

@@ -21,6 +21,7 @@ import { stableOwnerClass } from '../../../src/core/layout/owner-class.ts';
 import { unthrottled } from '../../../src/core/rate-limit/throttle.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
 import { FakeReplica } from '../fakes/fake-replica.ts';
+import { idleDisk, noSlowNodes } from '../fakes/healthy-nodes.ts';
 
 export const bucket: Bucket = {
   name: 'default',
@@ -129,6 +130,9 @@ export class CoordinatedCluster {
           missed: (node, _key, record, sync) => this.missed.push({ node, record, sync }),
           markOf: (node) => node.charCodeAt(0),
         },
+        slow: noSlowNodes,
+        disk: idleDisk,
+        onBypass: () => {},
         health: {
           isUp: (node) => !this.down.has(node),
           latencyMs: (node) => node.charCodeAt(0),

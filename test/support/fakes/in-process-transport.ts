@@ -4,6 +4,7 @@
  */
 
 import { keyValueService } from '../../../src/api/key-value/key-value-service.ts';
+import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
 import type { Env } from '../../../src/env/env.ts';
 import {
@@ -68,6 +69,8 @@ export class InProcessStore {
         coordination: this.coordination,
         keyOperations: noKeyOperations,
         membersMax: 1_000,
+        hybridClock: new HybridClock(() => env.clock.wallMicros(), 0),
+        arrivedMs: () => env.clock.monotonicMs(),
         buckets: new Map(options.buckets.map((bucket) => [bucket.name, bucket])),
         tokens: contextTokens(options.clusterId),
         layoutVersion: () => 1,

@@ -7,6 +7,7 @@ import { type DiagnosticDependencies, diagnosticService } from '../../../src/api
 import { type TopologyDependencies, topologyService } from '../../../src/api/admin/topology-service.ts';
 import { type KeyValueService, keyValueService } from '../../../src/api/key-value/key-value-service.ts';
 import type { OperationDependencies } from '../../../src/api/key-value/operation.ts';
+import { HybridClock } from '../../../src/core/causality/clocks.ts';
 import type { ContextTokens } from '../../../src/core/causality/record-codec.ts';
 import { nodeId } from '../../../src/core/identity.ts';
 import type { Bucket } from '../../../src/core/layout/bucket.ts';
@@ -125,6 +126,8 @@ export async function startClientPort(options: ClientPortOptions = {}): Promise<
       coordination,
       keyOperations: options.keyOperations ?? noKeyOperations,
       membersMax: 1_000,
+      hybridClock: new HybridClock(() => env.clock.wallMicros(), 0),
+      arrivedMs: () => env.clock.monotonicMs(),
       buckets,
       tokens,
       layoutVersion: () => 1,

@@ -18,6 +18,7 @@ import { VotingOwners } from '../../../src/linearizable/voting-owners.ts';
 import type { PeerLink } from '../../../src/peer-link/peer-link.ts';
 import { emptyHistory } from '../fakes/empty-history.ts';
 import { FakeEnv } from '../fakes/fake-env.ts';
+import { idleDisk, noSlowNodes } from '../fakes/healthy-nodes.ts';
 import { testBucket } from '../grpc/client-port.ts';
 
 /** Returns `undefined` if the acceptor doesn't respond. */
@@ -111,7 +112,9 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   };
   const leaders = new Leaders({
     ...shared,
+    peers: { slow: noSlowNodes },
     disk: {
+      load: idleDisk,
       get queuedBytes() {
         return isDiskBehind() ? Number.POSITIVE_INFINITY : 0;
       },
@@ -128,7 +131,12 @@ export function leadingNode(options: LeadingNodeOptions): LeadingNode {
   });
   const coordinator: KeyCoordinator = new KeyCoordinator({
     ...shared,
-    peers: { isUp, latencyMs: () => 1, link: (node) => ({ ...linkOf(node), peer: undefined }) },
+    peers: {
+      isUp,
+      slow: noSlowNodes,
+      latencyMs: () => 1,
+      link: (node) => ({ ...linkOf(node), peer: undefined }),
+    },
     hash64: () => ({ high: 0, low: 0 }),
     partitions: 8,
     leaders,

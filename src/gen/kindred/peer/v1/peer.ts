@@ -221,7 +221,14 @@ export interface ExchangeRequest {
   /** The queued calls. Empty in a frame that contains only the handshake. */
   calls: ReplicaCall[];
   /** Identifies the caller. Set only in the first frame of a stream. */
-  hello: Hello | undefined;
+  hello:
+    | Hello
+    | undefined;
+  /**
+   * The latest start deadline of any write attempt that the sender knows to have been abandoned. The receiver rejects
+   * attempts with this deadline or an earlier one, whatever its own clocks show.
+   */
+  fence?: number | undefined;
 }
 
 /** A frame of replies. */
@@ -229,7 +236,15 @@ export interface ExchangeResponse {
   /** The replies that are ready, in any order. Each call gets one reply. */
   replies: ReplicaReply[];
   /** The response to ExchangeRequest.hello. Set only in the first frame of a stream. */
-  hello: HelloReply | undefined;
+  hello:
+    | HelloReply
+    | undefined;
+  /** See ExchangeRequest.fence. */
+  fence?:
+    | number
+    | undefined;
+  /** How long the sender's disk takes to commit a write. It is unset unless the disk is noticeably slow. */
+  diskDelayMs?: number | undefined;
 }
 
 /** One request to a replica. */
@@ -2581,7 +2596,7 @@ export const HelloReply: MessageFns<HelloReply> = {
 };
 
 function createBaseExchangeRequest(): ExchangeRequest {
-  return { layoutVersion: 0, calls: [], hello: undefined };
+  return { layoutVersion: 0, calls: [], hello: undefined, fence: undefined };
 }
 
 export const ExchangeRequest: MessageFns<ExchangeRequest> = {
@@ -2594,6 +2609,9 @@ export const ExchangeRequest: MessageFns<ExchangeRequest> = {
     }
     if (message.hello !== undefined) {
       Hello.encode(message.hello, writer.uint32(26).fork()).join();
+    }
+    if (message.fence !== undefined) {
+      writer.uint32(33).fixed64(message.fence);
     }
     return writer;
   },
@@ -2635,6 +2653,14 @@ export const ExchangeRequest: MessageFns<ExchangeRequest> = {
             message.hello = Hello.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.fence = longToNumber(reader.fixed64());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2656,6 +2682,7 @@ export const ExchangeRequest: MessageFns<ExchangeRequest> = {
         : 0,
       calls: globalThis.Array.isArray(object?.calls) ? object.calls.map((e: any) => ReplicaCall.fromJSON(e)) : [],
       hello: isSet(object.hello) ? Hello.fromJSON(object.hello) : undefined,
+      fence: isSet(object.fence) ? globalThis.Number(object.fence) : undefined,
     };
   },
 
@@ -2670,6 +2697,9 @@ export const ExchangeRequest: MessageFns<ExchangeRequest> = {
     if (message.hello !== undefined) {
       obj.hello = Hello.toJSON(message.hello);
     }
+    if (message.fence !== undefined) {
+      obj.fence = Math.round(message.fence);
+    }
     return obj;
   },
 
@@ -2681,12 +2711,13 @@ export const ExchangeRequest: MessageFns<ExchangeRequest> = {
     message.layoutVersion = object.layoutVersion ?? 0;
     message.calls = object.calls?.map((e) => ReplicaCall.fromPartial(e)) || [];
     message.hello = (object.hello !== undefined && object.hello !== null) ? Hello.fromPartial(object.hello) : undefined;
+    message.fence = object.fence ?? undefined;
     return message;
   },
 };
 
 function createBaseExchangeResponse(): ExchangeResponse {
-  return { replies: [], hello: undefined };
+  return { replies: [], hello: undefined, fence: undefined, diskDelayMs: undefined };
 }
 
 export const ExchangeResponse: MessageFns<ExchangeResponse> = {
@@ -2696,6 +2727,12 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
     }
     if (message.hello !== undefined) {
       HelloReply.encode(message.hello, writer.uint32(18).fork()).join();
+    }
+    if (message.fence !== undefined) {
+      writer.uint32(25).fixed64(message.fence);
+    }
+    if (message.diskDelayMs !== undefined) {
+      writer.uint32(32).uint32(message.diskDelayMs);
     }
     return writer;
   },
@@ -2729,6 +2766,22 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
             message.hello = HelloReply.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.fence = longToNumber(reader.fixed64());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.diskDelayMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2747,6 +2800,12 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
         ? object.replies.map((e: any) => ReplicaReply.fromJSON(e))
         : [],
       hello: isSet(object.hello) ? HelloReply.fromJSON(object.hello) : undefined,
+      fence: isSet(object.fence) ? globalThis.Number(object.fence) : undefined,
+      diskDelayMs: isSet(object.diskDelayMs)
+        ? globalThis.Number(object.diskDelayMs)
+        : isSet(object.disk_delay_ms)
+        ? globalThis.Number(object.disk_delay_ms)
+        : undefined,
     };
   },
 
@@ -2757,6 +2816,12 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
     }
     if (message.hello !== undefined) {
       obj.hello = HelloReply.toJSON(message.hello);
+    }
+    if (message.fence !== undefined) {
+      obj.fence = Math.round(message.fence);
+    }
+    if (message.diskDelayMs !== undefined) {
+      obj.diskDelayMs = Math.round(message.diskDelayMs);
     }
     return obj;
   },
@@ -2770,6 +2835,8 @@ export const ExchangeResponse: MessageFns<ExchangeResponse> = {
     message.hello = (object.hello !== undefined && object.hello !== null)
       ? HelloReply.fromPartial(object.hello)
       : undefined;
+    message.fence = object.fence ?? undefined;
+    message.diskDelayMs = object.diskDelayMs ?? undefined;
     return message;
   },
 };

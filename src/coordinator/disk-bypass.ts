@@ -1,0 +1,49 @@
+/** Decides when a coordinator works around its own slow disk, and tracks whether that disk lacks writes that it has acknowledged. */
+
+import type { Strength } from '../core/coordinator/consistency-level.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { DiskLoad } from '../core/slowness.ts';
+import { type CoordinatorParts, coordinatorsOf, type Placed } from './replica-client.ts';
+
+export interface DiskBypassDependencies extends Pick<CoordinatorParts, 'self' | 'env' | 'lists' | 'slow'> {
+  readonly disk: DiskLoad;
+  /** Called for each write that finishes without the local disk. */
+  readonly onBypass: () => void;
+}
+
+/** The time allowed for the record of a forwarded write to come back to this replica. */
+const returnMs = 100;
+const none: readonly NodeId[] = [];
+
+export class DiskBypass {
+  readonly #deps: DiskBypassDependencies;
+  #lastUsedMs: number | undefined;
+
+  constructor(dependencies: DiskBypassDependencies) {
+    this.#deps = dependencies;
+  }
+
+  /** Returns the replicas in this region that would coordinate a write much faster than this node, best first. */
+  fasterReplicas(placed: Placed, strength: Strength): readonly NodeId[] {
+    const { self, slow, lists } = this.#deps;
+    if (slow.penaltyMs(self) === 0) return none;
+    const ranked = lists.up(coordinatorsOf(placed, strength));
+    return ranked
+      .slice(0, Math.max(0, ranked.indexOf(self)))
+      .filter((node) => placed.regionOf?.(node) === placed.region && !slow.isStalled(node));
+  }
+
+  /** Records that a write has finished without the local disk. */
+  used(): void {
+    this.#lastUsedMs = this.#deps.env.clock.monotonicMs();
+    this.#deps.onBypass();
+  }
+
+  /** True until the disk has caught up with the last write that bypassed it. */
+  get isBehind(): boolean {
+    if (this.#lastUsedMs === undefined) return false;
+    const { env, disk } = this.#deps;
+    if (env.clock.monotonicMs() - disk.pendingMs > this.#lastUsedMs + returnMs) this.#lastUsedMs = undefined;
+    return this.#lastUsedMs !== undefined;
+  }
+}

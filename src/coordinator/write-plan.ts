@@ -1,0 +1,56 @@
+/** The plan of a replicated write, and what the write keeps while it runs. */
+
+import type { ResponseGroup } from '../core/coordinator/consistency-level.ts';
+import type { WriteCore } from '../core/coordinator/write-core.ts';
+import type { WrittenVersion } from '../core/coordinator/write-outcome.ts';
+import type { TypedState } from '../core/crdt/typed-state.ts';
+import type { NodeId } from '../core/identity.ts';
+import type { Bucket } from '../core/layout/bucket.ts';
+import type { RelayedWrite } from './relay-sender.ts';
+import type { Placed } from './replica-client.ts';
+
+/** Where to send a write, and which acknowledgments it needs. The coordinator makes a new plan if the cluster map changes. */
+export interface WritePlan {
+  readonly placed: Placed;
+  readonly groups: readonly ResponseGroup[];
+  /** The candidate fallback nodes for sloppy handoff, in order of preference. */
+  readonly fallbacks: readonly NodeId[];
+  /** The number of nodes that were available when the write arrived. Used in errors. */
+  readonly alive: number;
+  /** True if this node may act as a fallback node for the write. */
+  readonly mayActAsFallback: boolean;
+}
+
+/** The write must be routed again. Nothing was written. */
+export type MisplacedWrite =
+  /** The cluster map changed before the write started. */
+  | { readonly kind: 'misplaced'; readonly placed: Placed }
+  /** The local disk became slow before the write started. */
+  | { readonly kind: 'stalled' };
+
+export interface LeftHints {
+  /** Stores a hint in the background. Without `sync`, the hint survives a process crash but not a power loss. */
+  missed(
+    target: NodeId,
+    key: { readonly recordKey: Uint8Array; readonly bucket: Bucket },
+    record: Uint8Array,
+    sync: boolean,
+  ): void;
+  /** Returns the latest known watermark of a node's store, or 0 if none is known. */
+  markOf(node: NodeId): number;
+}
+
+/** The parts of a version that the response needs. The full record isn't kept, because its many objects add GC pressure. */
+export interface MadeVersion extends Pick<WrittenVersion, 'dot' | 'context' | 'bytes' | 'replayed'> {
+  /** See `siblingsIncluding`. */
+  readonly versionsHeld: number;
+  /** The CRDT state, for the response to an update. */
+  readonly state: TypedState | undefined;
+}
+
+export interface SentVersion {
+  readonly core: WriteCore;
+  /** The timeout for calls to other nodes. */
+  readonly timeoutMs: number;
+  readonly remote: RelayedWrite | undefined;
+}
