@@ -37,6 +37,8 @@ type Lock struct {
 	ctx   context.Context
 	end   context.CancelCauseFunc
 	until atomic.Pointer[time.Time]
+
+	attached attachedKeys
 }
 
 // A LockOption configures a [Lock].
@@ -246,7 +248,11 @@ func (l *Lock) Context(ctx context.Context) (child context.Context, cancel conte
 // (see [WithLockTTL]).
 func (l *Lock) Release() error {
 	l.end(nil)
-	return l.delete(context.Background())
+	if err := l.delete(context.Background()); err != nil {
+		return err
+	}
+	l.readAttached(context.Background())
+	return nil
 }
 
 func (l *Lock) delete(ctx context.Context) error {

@@ -2,13 +2,18 @@ package kindred
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
 
 	kindredv1 "github.com/kindred-db/kindred/clients/go/gen/kindred/v1"
 )
+
+var errNoExpiry = errors.New("the node cannot report expiry; upgrade it to release 0.4.0 or later")
 
 // A WatchOption configures a [Watch].
 type WatchOption interface {
@@ -37,6 +42,12 @@ func WithKey(key string) WatchOption {
 // WithIncludeCurrent makes a watch deliver the current state of all its keys at the start and after every gap.
 func WithIncludeCurrent() WatchOption {
 	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent = true })
+}
+
+// WithReportExpiry makes a watch report a key as absent as soon as it expires or its lease ends. It implies
+// [WithIncludeCurrent], and the watch reports a [*Gap] whenever it reconnects.
+func WithReportExpiry() WatchOption {
+	return watchOption(func(s *watchSettings) { s.request.IncludeCurrent, s.request.ReportExpiry = true, proto.Bool(true) })
 }
 
 // WithWatchConsistency sets the level of the reads that [Synced] refers to. It matters only in a cluster with regions.
@@ -121,6 +132,10 @@ func (w *Watch) All(ctx context.Context) iter.Seq2[WatchEvent, error] {
 		err := w.invalid
 		if err == nil {
 			err = follow(ctx, w.client, operation{name: "watch", spread: true}, w.open, func(m *kindredv1.WatchResponse) bool {
+				if w.request.GetReportExpiry() && !m.GetReportExpiry() {
+					yield(nil, notStarted(operation{name: "watch"}, codes.Unimplemented, errNoExpiry))
+					return false
+				}
 				for _, event := range eventsOf(m) {
 					if !yield(event, nil) {
 						return false

@@ -116,6 +116,9 @@ func (r *request) watchOptions() []kindred.WatchOption {
 	if r.Key != nil {
 		opts = append(opts, kindred.WithKey(string(r.Key)))
 	}
+	if r.ReportExpiry {
+		opts = append(opts, kindred.WithReportExpiry())
+	}
 	if r.IncludeCurrent {
 		opts = append(opts, kindred.WithIncludeCurrent())
 	}

@@ -89,8 +89,10 @@ func (t *testee) lock(ctx context.Context, client *kindred.Client, r *request) (
 	return object{"token": decimal(lock.Token())}, nil
 }
 
-func withLock(lock *kindred.Lock, op string) (any, error) {
-	switch op {
+func withLock(ctx context.Context, lock *kindred.Lock, r *request) (any, error) {
+	switch r.Op {
+	case "attach":
+		return object{}, lock.Put(ctx, string(r.Key), r.putValue())
 	case "unlock":
 		return object{}, lock.Release()
 	case "held":
@@ -99,5 +101,5 @@ func withLock(lock *kindred.Lock, op string) (any, error) {
 		<-lock.Done()
 		return object{}, nil
 	}
-	return nil, fmt.Errorf("%w: %q", errUnimplemented, op)
+	return nil, fmt.Errorf("%w: %q", errUnimplemented, r.Op)
 }

@@ -122,12 +122,12 @@ func (t *testee) workOf(r *request) (work, error) {
 			return nil, err
 		}
 		return adder.end, nil
-	case "unlock", "held", "lost":
+	case "unlock", "held", "lost", "attach":
 		lock, err := lookUp(t.locks, r.Lock)
 		if err != nil {
 			return nil, err
 		}
-		return func(context.Context) (any, error) { return withLock(lock, r.Op) }, nil
+		return func(ctx context.Context) (any, error) { return withLock(ctx, lock, r) }, nil
 	}
 
 	if r.Session != "" && r.Op != "session" {
@@ -165,6 +165,11 @@ func (t *testee) workOf(r *request) (work, error) {
 	case "beginAdding":
 		t.adders[r.Adder] = beginAdding(client, r)
 		return done(object{})
+	case "transact":
+		lock := t.locks[r.Lock]
+		return func(ctx context.Context) (any, error) { return transact(ctx, client, lock, r) }, nil
+	case "getTogether":
+		return func(ctx context.Context) (any, error) { return getTogether(ctx, client, r) }, nil
 	case "lock":
 		return func(ctx context.Context) (any, error) { return t.lock(ctx, client, r) }, nil
 	}

@@ -47,6 +47,8 @@ func typed(ctx context.Context, client *kindred.Client, a typedArguments) (any, 
 	case "get":
 		value, _, err := bucket.Get(ctx, key)
 		return object{"value": value}, err
+	case "move":
+		return move(ctx, bucket, string(a.Keys[0]), string(a.Keys[1]))
 	case "getMany":
 		var keys []string
 		for _, key := range a.Keys {

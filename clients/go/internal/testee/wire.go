@@ -32,6 +32,7 @@ type request struct {
 
 	arguments
 	Keys       []arguments `json:"keys"`
+	Actions    []request   `json:"actions"`
 	Mutations  []oneOf     `json:"mutations"`
 	Operations []oneOf     `json:"operations"`
 	RequestID  []byte      `json:"requestId"`
@@ -52,6 +53,7 @@ type request struct {
 	Limit          int     `json:"limit"`
 	Reverse        bool    `json:"reverse"`
 	IncludeCurrent bool    `json:"includeCurrent"`
+	ReportExpiry   bool    `json:"reportExpiry"`
 	ResumeToken    string  `json:"resumeToken"`
 	Count          *int    `json:"count"`
 

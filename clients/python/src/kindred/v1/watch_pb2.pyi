@@ -125,7 +125,7 @@ class WatchResponse(_message.Message):
     too old, the resumed watch starts with a gap.
     """
     report_expiry: _builtins.bool
-    """Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+    """Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
     older than release 0.4.0 ignore that option and leave this field unset.
     """
     @_builtins.property

@@ -2909,7 +2909,7 @@ pub struct WatchResponse {
     /// too old, the resumed watch starts with a gap.
     #[prost(bytes="bytes", tag="5")]
     pub resume_token: ::prost::bytes::Bytes,
-    /// Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+    /// Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
     /// older than release 0.4.0 ignore that option and leave this field unset.
     #[prost(bool, optional, tag="6")]
     pub report_expiry: ::core::option::Option<bool>,

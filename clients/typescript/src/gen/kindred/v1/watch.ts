@@ -94,7 +94,7 @@ export interface WatchResponse {
    */
   resumeToken: Uint8Array;
   /**
-   * Whether this watch reports expiry. It is true in the first message if you set `WatchRequest.report_expiry`. Nodes
+   * Whether this watch reports expiry. It is true in every message if you set `WatchRequest.report_expiry`. Nodes
    * older than release 0.4.0 ignore that option and leave this field unset.
    */
   reportExpiry?: boolean | undefined;
