@@ -1,5 +1,5 @@
 /**
- * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, a
+ * Runs the clients that work alongside the main workload: watchers, scanners, exporters, range deleters, lock holders, resenders, a
  * restorer and the monitors of regions.
  */
 
@@ -8,6 +8,7 @@ import { Exporters } from './exporters.ts';
 import { LockHolders } from './lock-holders.ts';
 import { RangeDeleters } from './range-deleters.ts';
 import { RegionMonitors } from './region-monitors.ts';
+import { Resenders } from './resenders.ts';
 import { Restorer } from './restorer.ts';
 import { Scanners } from './scanners.ts';
 import { Watchers, type WatchersDependencies } from './watchers.ts';
@@ -18,6 +19,7 @@ export class Onlookers {
   readonly #exporters: Exporters;
   readonly #rangeDeleters: RangeDeleters;
   readonly #lockHolders: LockHolders;
+  readonly #resenders: Resenders;
   readonly #restorer: Restorer;
   readonly #regionMonitors: RegionMonitors;
 
@@ -27,6 +29,7 @@ export class Onlookers {
     this.#exporters = new Exporters(dependencies);
     this.#rangeDeleters = new RangeDeleters(dependencies);
     this.#lockHolders = new LockHolders(dependencies);
+    this.#resenders = new Resenders(dependencies);
     this.#restorer = new Restorer(dependencies);
     this.#regionMonitors = new RegionMonitors(dependencies);
   }
@@ -37,6 +40,7 @@ export class Onlookers {
     this.#exporters.start();
     this.#rangeDeleters.start();
     this.#lockHolders.start();
+    this.#resenders.start();
     this.#restorer.start();
     this.#regionMonitors.start();
   }
@@ -48,6 +52,7 @@ export class Onlookers {
     await this.#exporters.stop();
     await this.#rangeDeleters.stop();
     await this.#lockHolders.stop();
+    await this.#resenders.stop();
     await this.#restorer.stop();
     await this.#regionMonitors.stop();
   }
@@ -60,6 +65,7 @@ export class Onlookers {
       ...(await this.#exporters.end()),
       ...(await this.#rangeDeleters.end()),
       ...this.#lockHolders.end(),
+      ...this.#resenders.end(),
       ...this.#restorer.end(),
       ...this.#regionMonitors.end(history),
     ];

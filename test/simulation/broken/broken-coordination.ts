@@ -5,6 +5,7 @@ import type { BrokenVersion } from './broken-version.ts';
 const readCore = 'src/core/coordinator/read-core.ts';
 const writeCore = 'src/core/coordinator/write-core.ts';
 const writes = 'src/coordinator/replicated-write.ts';
+const startWindow = 'src/core/causality/start-window.ts';
 const reads = 'src/coordinator/read-coordinator.ts';
 
 export const brokenCoordination: readonly BrokenVersion[] = [
@@ -81,6 +82,46 @@ export const brokenCoordination: readonly BrokenVersion[] = [
         becomes: 'if (didNothing.size === 0) {',
       },
     ],
+  },
+  {
+    name: 'late-write-applied',
+    bug: 'a node applies a write after its start deadline',
+    repeats: "speculative executions in Cassandra's drivers, which can undo a later write",
+    profile: 'slow-nodes',
+    patches: [
+      { file: startWindow, was: 'return startByMicros !== undefined &&', becomes: 'return false &&' },
+      {
+        file: 'src/core/causality/coordinated-write.ts',
+        was: 'writtenAt > (intent.startByMicros ?? writtenAt)',
+        becomes: 'false',
+      },
+    ],
+  },
+  {
+    name: 'resend-trusts-the-clock',
+    bug: 'a resend assumes that the start deadline of the earlier attempt has passed on every clock',
+    repeats: 'leases without fencing tokens',
+    profile: 'slow-nodes',
+    patches: [
+      { file: startWindow, was: 'if (startAfterMicros === undefined) return true;', becomes: 'return true;' },
+    ],
+  },
+  {
+    name: 'fence-not-shared',
+    bug: "a thawed node doesn't learn from its peers which attempts were abandoned",
+    repeats: 'timeouts on a monotonic clock that stops while a virtual machine is paused',
+    caughtBy: 'test/simulation/scenarios/late-writes.test.ts',
+    patches: [
+      { file: 'src/peer-link/call-frames.ts', was: 'frame.fixed(4, fence);', becomes: '' },
+      { file: 'src/peer-link/call-frames.ts', was: 'frame.fixed(3, fence);', becomes: '' },
+    ],
+  },
+  {
+    name: 'slow-disk-acknowledged-early',
+    bug: 'a coordinator that stops waiting for its slow disk still counts that disk',
+    repeats: 'etcd#14370: a write is acknowledged before it is durable',
+    profile: 'slow-nodes',
+    patches: [{ file: writes, was: 'this.#isBypassing = true;', becomes: 'return this.#stored(made);' }],
   },
   {
     name: 'unmet-read-answered',

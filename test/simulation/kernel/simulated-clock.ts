@@ -1,6 +1,6 @@
 /**
  * The clocks of one simulated machine, which outlive its processes. Both clocks drift. The wall clock also has an offset, and can
- * jump or stall.
+ * jump or stall. Both clocks stop while a virtual machine is paused.
  */
 
 import type { Clock } from '../../../src/env/env.ts';
@@ -15,6 +15,8 @@ export class SimulatedClock implements Clock {
   #wallOffsetMicros: number;
   #stoppedAtMicros: number | undefined;
   #errorMicrosMax = 0;
+  #frozenAtMicros: number | undefined;
+  #frozenMicros = 0;
   /** What the wall clock showed just before each time that it was set. */
   readonly #peaks: { readonly atMs: number; readonly wallMicros: number }[] = [];
 
@@ -40,7 +42,7 @@ export class SimulatedClock implements Clock {
   }
 
   monotonicMs(): number {
-    return (this.#scheduler.nowMicros * this.#rate) / 1000;
+    return (this.#runMicros * this.#rate) / 1000;
   }
 
   /** Has millisecond resolution, like Node's wall clock. */
@@ -80,6 +82,26 @@ export class SimulatedClock implements Clock {
     this.#stoppedAtMicros = undefined;
   }
 
+  /** Stops both clocks until `thaw`. The wall clock then stays behind until `repair`. */
+  freeze(): void {
+    this.#frozenAtMicros ??= this.#scheduler.nowMicros;
+  }
+
+  thaw(): void {
+    this.#frozenMicros = this.#scheduler.nowMicros - this.#runMicros;
+    this.#frozenAtMicros = undefined;
+    this.#noteError();
+  }
+
+  /** The total duration of the freezes that have ended. */
+  get frozenMicros(): number {
+    return this.#frozenMicros;
+  }
+
+  get #runMicros(): number {
+    return (this.#frozenAtMicros ?? this.#scheduler.nowMicros) - this.#frozenMicros;
+  }
+
   /** Corrects the wall clock. */
   repair(): void {
     this.#notePeak();
@@ -100,6 +122,6 @@ export class SimulatedClock implements Clock {
   }
 
   #runningWallMicros(): number {
-    return epochMicros + Math.round(this.#scheduler.nowMicros * this.#rate) + this.#wallOffsetMicros;
+    return epochMicros + Math.round(this.#runMicros * this.#rate) + this.#wallOffsetMicros;
   }
 }

@@ -54,25 +54,30 @@ export class SimulatedEnv implements Env {
 
   #after(delayMs: number, task: () => void): Timer {
     const { scheduler } = this.#world;
-    const event = scheduler.at(this.#dueMicros(delayMs), this.#owner, eventKind.timer, task);
+    let event: SimulatedEvent;
+    const set = (dueMicros: number): void => {
+      const { frozenMicros } = this.clock;
+      event = scheduler.at(dueMicros, this.#owner, eventKind.timer, () => {
+        // The time for which the clock was frozen doesn't count.
+        if (this.clock.frozenMicros === frozenMicros) task();
+        else set(dueMicros + this.clock.frozenMicros - frozenMicros);
+      });
+    };
+    set(this.#dueMicros(delayMs));
     return { cancel: () => scheduler.cancel(event) };
   }
 
   #every(intervalMs: number, task: () => void): Timer {
-    const { scheduler } = this.#world;
-    let event: SimulatedEvent | undefined;
     let cancelled = false;
-    const set = (): void => {
-      event = scheduler.at(this.#dueMicros(intervalMs), this.#owner, eventKind.timer, () => {
-        task();
-        if (!cancelled) set();
-      });
+    const run = (): void => {
+      task();
+      if (!cancelled) timer = this.#after(intervalMs, run);
     };
-    set();
+    let timer = this.#after(intervalMs, run);
     return {
       cancel: () => {
         cancelled = true;
-        if (event !== undefined) scheduler.cancel(event);
+        timer.cancel();
       },
     };
   }

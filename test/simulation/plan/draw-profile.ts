@@ -38,6 +38,8 @@ const shares: Readonly<Record<PlanProfile, number>> = {
   addresses: 0,
   // From seed 1,000 on, a tenth of the other seeds step their clocks too.
   'clock-steps': 0,
+  // From seed 1,000 on, a third of the other seeds have slow nodes too.
+  'slow-nodes': 0,
   regions: 0,
 };
 /** The percentage of all seeds that have membership changes. */

@@ -35,6 +35,7 @@ test('every profile gets its share of seeds, without affecting the mixed plans',
           ![
             'addresses',
             'clock-steps',
+            'slow-nodes',
             'upgrade',
             'updates',
             'linearizable',

@@ -25,6 +25,7 @@ import type {
   PlanProfile,
   SeedPlan,
 } from './seed-plan.ts';
+import { slowNodesPlanOf, withSlowNodes } from './slow-nodes.ts';
 import { watchStoryOf, withWatchStory } from './watch-stories.ts';
 import { withRangeDeleters, withScanners, withWatchers } from './whole-bucket-clients.ts';
 
@@ -138,6 +139,7 @@ const rarePathMax: Readonly<Record<Exclude<RarePath, LaterPath>, number>> = {
 /** Returns the seed's deterministic plan. `about` overrides its profile. */
 export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   if (about === 'regions') return regionsPlanOf(seed, (base) => planOf(seed, base));
+  if (about === 'slow-nodes') return slowNodesPlanOf(seed, (base) => planOf(seed, base));
   if (about === 'everything') {
     const random = new SeededRandom(seed + everythingStream);
     const plan = planOf(seed, random.pick(stories.filter((story) => story !== 'deletes')));
@@ -229,7 +231,8 @@ export function planOf(seed: number, about?: PlanProfile): SeedPlan {
   const plan = rots || changes === undefined ? { ...drawnPlan, partitions } : duringChanges(drawnPlan);
   const closing = withClosedEpochs(new SeededRandom(seed + closingStream), plan);
   const mayStep = about === undefined && !isQuiet && seed >= firstSeedWithUpdates;
-  return withClockSteps(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0);
+  const stepping = withClockSteps(withSharedReads(mayHaveUpdaters(closing)), mayStep ? 10 : 0);
+  return withSlowNodes(stepping, mayStep ? 33 : 0);
 }
 
 /** Adds CRDT clients to `updates` seeds and to half of the later seeds. Earlier releases don't support them. */

@@ -33,6 +33,7 @@ const lasting = { node: name, forMs: count };
 const faults = z.discriminatedUnion('kind', [
   kind('crash', { node: name, downMs: count, power: z.boolean(), midWrite: z.boolean().optional() }),
   kind('suspend', lasting),
+  kind('freeze', lasting),
   kind('restart', { node: name, downMs: count }),
   kind('partition', { from: group, to: group, direction: z.enum(['both', 'one-way']), forMs: count }),
   kind('move', { nodes: group, downMs: count, updatesAllFiles: z.boolean() }),
@@ -44,6 +45,7 @@ const faults = z.discriminatedUnion('kind', [
   kind('client-cut', { ...lasting, direction: z.enum(['requests', 'answers']) }),
   kind('slow-process', { ...lasting, lagMs: count }),
   kind('slow-disk', { ...lasting, factor: count.min(1) }),
+  kind('hung-disk', lasting),
   kind('disk-error', { node: name, applied: z.boolean(), downMs: count }),
   kind('read-error', { ...lasting, percent }),
   kind('disk-full', lasting),
@@ -103,6 +105,7 @@ const planProfile = z.enum([
   'copies',
   'addresses',
   'clock-steps',
+  'slow-nodes',
   'regions',
 ]);
 
@@ -184,6 +187,7 @@ const plan = z.strictObject({
   scanners: z.number().int().min(1).max(9).optional(),
   exporters: z.number().int().min(1).max(9).optional(),
   lockHolders: z.number().int().min(1).max(9).optional(),
+  resenders: z.number().int().min(1).max(9).optional(),
   restores: z.boolean().optional(),
   rangeDeleters: z.number().int().min(1).max(9).optional(),
   reconfiguration: z

@@ -33,6 +33,8 @@ export interface SeedPlan {
   readonly rangeDeleters?: number | undefined;
   /** The number of clients that compete for a lock. */
   readonly lockHolders?: number | undefined;
+  /** The number of clients that abandon slow writes and resend them. */
+  readonly resenders?: number | undefined;
   /** True if an operator restores backups of a linearizable bucket. */
   readonly restores?: boolean | undefined;
   readonly reconfiguration?: ReconfigurationPlan | undefined;
@@ -146,6 +148,7 @@ export type PlanProfile =
   | 'copies'
   | 'addresses'
   | 'clock-steps'
+  | 'slow-nodes'
   | 'regions';
 
 export interface RepairPlan {
@@ -267,6 +270,8 @@ export type FaultKind =
     }
   /** The process is paused, as by SIGSTOP. */
   | { readonly kind: 'suspend'; readonly node: string; readonly forMs: number }
+  /** The virtual machine is paused, so its clocks stop too. */
+  | { readonly kind: 'freeze'; readonly node: string; readonly forMs: number }
   /** The process shuts down gracefully and restarts. */
   | { readonly kind: 'restart'; readonly node: string; readonly downMs: number }
   /**
@@ -318,6 +323,8 @@ export type FaultKind =
   /** The process's events are delayed, as on an overloaded machine. */
   | { readonly kind: 'slow-process'; readonly node: string; readonly lagMs: number; readonly forMs: number }
   | { readonly kind: 'slow-disk'; readonly node: string; readonly factor: number; readonly forMs: number }
+  /** No write or sync completes. */
+  | { readonly kind: 'hung-disk'; readonly node: string; readonly forMs: number }
   /** The next write fails. The process exits and restarts with a working disk after `downMs`. */
   | {
       readonly kind: 'disk-error';

@@ -58,7 +58,12 @@ import {
   StartDeleteRequest,
   StartDeleteResponse,
 } from '../../../src/gen/kindred/v1/operation.ts';
-import { GetTopologyRequest, GetTopologyResponse } from '../../../src/gen/kindred/v1/topology.ts';
+import {
+  GetTopologyRequest,
+  GetTopologyResponse,
+  ProbeRequest,
+  ProbeResponse,
+} from '../../../src/gen/kindred/v1/topology.ts';
 import { WatchRequest, WatchResponse } from '../../../src/gen/kindred/v1/watch.ts';
 import { detailsTrailer, errorDetailOf } from '../../../src/grpc-server/status.ts';
 import type { SeededRandom } from '../../support/fakes/seeded-random.ts';
@@ -177,6 +182,10 @@ export class ClientConnection implements ClientTransport {
     return this.#stream('Pipeline', Buffer.alloc(0), messages, options, (bytes) => {
       for (const result of PipelineResponse.decode(bytes).results) onResult(result);
     });
+  }
+
+  probe(options: CallOptions): Promise<CallResult<ProbeResponse>> {
+    return this.#unary('/kindred.v1.ProbeService/Probe', ProbeRequest, {}, ProbeResponse, options);
   }
 
   // ---- watchers and scanners ----

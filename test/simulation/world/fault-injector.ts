@@ -122,6 +122,13 @@ export class FaultInjector {
         this.#lasts(fault.id, fault.forMs, () => process.resume());
         break;
       }
+      case 'freeze': {
+        const process = this.#process(fault.node);
+        this.#strongest(fault, fault.node, { value: 1, none: 0 }, (isFrozen) =>
+          process.setFrozen(isFrozen > 0),
+        );
+        break;
+      }
       case 'restart':
         this.#process(fault.node).restart(fault.downMs * 1000);
         break;
@@ -166,6 +173,13 @@ export class FaultInjector {
       case 'slow-disk': {
         const { disk } = this.#process(fault.node);
         this.#strongest(fault, fault.node, { value: fault.factor, none: 1 }, (factor) => disk.slow(factor));
+        break;
+      }
+      case 'hung-disk': {
+        const { disk } = this.#process(fault.node);
+        this.#strongest(fault, fault.node, { value: 1, none: 0 }, (isHung) =>
+          isHung > 0 ? disk.hold() : disk.release(),
+        );
         break;
       }
       case 'disk-error': {

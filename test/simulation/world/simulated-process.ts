@@ -105,6 +105,7 @@ export class SimulatedProcess {
   #life: Life | undefined;
   #lives = 0;
   #suspensions = 0;
+  #isFrozen = false;
   /** The process is not restarted before this time. */
   #downUntilMicros = 0;
   #minimumDownMicros = restartMicros;
@@ -328,6 +329,19 @@ export class SimulatedProcess {
     this.#suspensions--;
     if (this.#suspensions === 0 && this.#life !== undefined)
       this.#deps.world.scheduler.resume(this.#life.owner);
+  }
+
+  /** Pauses or resumes the whole machine, including its clocks. */
+  setFrozen(isFrozen: boolean): void {
+    if (isFrozen === this.#isFrozen) return;
+    this.#isFrozen = isFrozen;
+    if (isFrozen) {
+      this.clock.freeze();
+      this.suspend();
+    } else {
+      this.clock.thaw();
+      this.resume();
+    }
   }
 
   /** Sets the minimum downtime after the next exit. */

@@ -8,7 +8,10 @@ import { DiagnosticServiceDefinition } from '../../../../src/gen/kindred/v1/diag
 import { ExportServiceDefinition } from '../../../../src/gen/kindred/v1/export.ts';
 import { KeyValueServiceDefinition } from '../../../../src/gen/kindred/v1/kv.ts';
 import { OperationServiceDefinition } from '../../../../src/gen/kindred/v1/operation.ts';
-import { TopologyServiceDefinition } from '../../../../src/gen/kindred/v1/topology.ts';
+import {
+  ProbeServiceDefinition,
+  TopologyServiceDefinition,
+} from '../../../../src/gen/kindred/v1/topology.ts';
 import { WatchServiceDefinition } from '../../../../src/gen/kindred/v1/watch.ts';
 import type { Node } from '../../../../src/node/node.ts';
 import { SimulatedClock } from '../../kernel/simulated-clock.ts';
@@ -36,6 +39,7 @@ export class SimulatedNode {
   readonly keyValue: Client<KeyValueServiceDefinition>;
   readonly admin: Client<ClusterServiceDefinition>;
   readonly topology: Client<TopologyServiceDefinition>;
+  readonly probes: Client<ProbeServiceDefinition>;
   readonly diagnostic: Client<DiagnosticServiceDefinition>;
   readonly operations: Client<OperationServiceDefinition>;
   readonly watches: Client<WatchServiceDefinition>;
@@ -65,6 +69,7 @@ export class SimulatedNode {
     this.keyValue = serviceClient(KeyValueServiceDefinition, this.process, time);
     this.admin = serviceClient(ClusterServiceDefinition, this.process, time);
     this.topology = serviceClient(TopologyServiceDefinition, this.process, time);
+    this.probes = serviceClient(ProbeServiceDefinition, this.process, time);
     this.diagnostic = serviceClient(DiagnosticServiceDefinition, this.process, time);
     this.operations = serviceClient(OperationServiceDefinition, this.process, time);
     this.watches = serviceClient(WatchServiceDefinition, this.process, time);

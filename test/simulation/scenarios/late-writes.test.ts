@@ -1,0 +1,123 @@
+/** A node doesn't apply a write that its caller has given up on. */
+
+import { expect, test } from 'vitest';
+import { PutRequest } from '../../../src/gen/kindred/v1/kv.ts';
+import { ErrorReason, WriteOutcome } from '../../../src/gen/kindred/v1/types.ts';
+import { at, ifAbsent, names, valuesOf } from './harness/requests.ts';
+import { locks } from './harness/settings.ts';
+import { SimulatedCluster } from './harness/simulated-cluster.ts';
+
+const buckets = [{ name: 'default' }, { name: 'lww', conflict_policy: 'last-write-wins' }, locks];
+const late = {
+  detail: {
+    reason: ErrorReason.ERROR_REASON_LATE_WRITE,
+    writeOutcome: WriteOutcome.WRITE_OUTCOME_NOT_APPLIED,
+  },
+};
+
+async function startDeadline(cluster: SimulatedCluster): Promise<number> {
+  const { clockMicros } = await cluster.node('n1').probes.probe({});
+  expect(clockMicros).toBeDefined();
+  return (clockMicros as number) + 400_000;
+}
+
+test.each([
+  ['running', 1_000],
+  ['running', 6_000],
+  ['stopped', 1_000],
+  ['stopped', 20_000],
+])('a node that thaws with %s clocks after %i ms undoes no later write', async (clocks, pauseMs) => {
+  const cluster = await SimulatedCluster.start({ nodes: 4, buckets });
+  const keys = [...names(6), ...names(6, 'lww:k'), ...names(6, 'locks:k')];
+  for (const key of keys) await cluster.put('n3', key, 'first');
+  const { process } = cluster.node('n3');
+  const startByMicros = await startDeadline(cluster);
+  process.suspend();
+  process.setFrozen(clocks === 'stopped');
+  const abandoned = keys.map((key) =>
+    cluster.delete('n3', key, { options: { startByMicros } }).catch(() => {}),
+  );
+  await cluster.advance(500);
+  for (const key of keys) {
+    await cluster.eventually(async () => {
+      const options = { startAfterMicros: startByMicros, startByMicros: await startDeadline(cluster) };
+      await cluster.delete('n1', key, { options });
+    });
+    await cluster.put('n1', key, 'later');
+  }
+  await cluster.advance(pauseMs - 500);
+  process.setFrozen(false);
+  process.resume();
+  await Promise.all(abandoned);
+  await cluster.settled();
+  await cluster.inSync(...keys);
+  for (const key of keys) expect(await cluster.get('n3', key), key).toEqual(['later']);
+});
+
+test('a node whose clocks stopped learns from its peers that an attempt was abandoned', async () => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  const { process } = cluster.node('n3');
+  const keys = names(8, 'locks:k');
+  const startByMicros = await startDeadline(cluster);
+  // The clock is so far behind that heartbeats don't correct it.
+  process.clock.jump(-60_000_000);
+  process.setFrozen(true);
+  await cluster.advance(20_000);
+  for (const key of keys)
+    await cluster.put('n1', key, 'resent', { options: { startAfterMicros: startByMicros } });
+  for (const key of keys) await cluster.delete('n1', key);
+  process.setFrozen(false);
+  await cluster.settled();
+  await cluster.inSync(...keys);
+  for (const key of keys)
+    await expect(
+      cluster.put('n3', key, 'abandoned', { ...ifAbsent, options: { startByMicros } }),
+    ).rejects.toMatchObject(late);
+  await expect(cluster.put('n3', 'plain', 'abandoned', { options: { startByMicros } })).rejects.toMatchObject(
+    late,
+  );
+  expect(await cluster.node('n1').probes.probe({})).toEqual({});
+});
+
+test('a write without a start deadline is rejected if it may have timed out during a pause', async () => {
+  const cluster = await SimulatedCluster.start({ buckets });
+  const { process } = cluster.node('n3');
+  process.suspend();
+  const abandoned = cluster.put('n3', 'lww:k', 'abandoned').catch((error: unknown) => error);
+  await cluster.advance(6_000);
+  await cluster.put('n1', 'lww:k', 'later');
+  process.resume();
+  expect(await abandoned).toMatchObject(late);
+  await cluster.settled();
+  expect(await cluster.get('n1', 'lww:k', at('all'))).toEqual(['later']);
+});
+
+test('a put that waits for a storage format is dropped if its caller cancels', async () => {
+  const cluster = await SimulatedCluster.start();
+  const { process, keyValue } = cluster.node('n1');
+  const key = { group: Buffer.from('g'), groupKey: Buffer.from('k') };
+  const body = Buffer.from(PutRequest.encode(PutRequest.fromPartial({ key, value: {} })).finish());
+  cluster.node('n2').disk.hold();
+  const listener = { message: () => {}, ended: () => {} };
+  const call = process.port?.begin(
+    '/kindred.v1.KeyValueService/Put',
+    body,
+    { timeoutMs: 5_000, attempts: 0 },
+    listener,
+  );
+  await cluster.advance(100);
+  call?.cancel();
+  cluster.node('n2').disk.release();
+  await cluster.until(() => cluster.node('n1').server.parts.groups.isOpen);
+  await cluster.advance(100);
+  expect(valuesOf(await keyValue.get({ key }))).toEqual([]);
+});
+
+test("a resend can't push the clock far into the future", async () => {
+  const cluster = await SimulatedCluster.start();
+  const startByMicros = await startDeadline(cluster);
+  await expect(cluster.put('n1', 'k', 'v', { options: { startAfterMicros: 2 ** 52 } })).rejects.toMatchObject(
+    late,
+  );
+  await cluster.put('n1', 'k', 'v', { options: { startByMicros } });
+});
